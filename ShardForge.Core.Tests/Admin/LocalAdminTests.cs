@@ -38,7 +38,7 @@ public sealed class LocalAdminTests
             Is.EqualTo((2, 65_536)));
         Assert.That(status.Nodes[0].Statistics!.DiskFreeBytes, Is.LessThanOrEqualTo(status.Nodes[0].Statistics!.DiskBytes!.Value));
         foreach (bool commits in new[] { false, true })
-            Assert.That((await admin.PingAsync(commits)).Select(static ping => (ping.Shard, ping.Milliseconds > 0)),
+            Assert.That((await admin.PingAsync(commits)).Select(static ping => (ping.Shard, ping.Milliseconds is not null)),
                 Is.EqualTo(new[] { (1, true), (2, true) }));
         Assert.That((await admin.VerifyAsync()) is { IsIntact: true, Replicas: 2, Skipped: [] });
     }

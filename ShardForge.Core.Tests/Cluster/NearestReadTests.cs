@@ -30,6 +30,7 @@ public sealed class NearestReadTests
         Assert.That(
             await ScanAsync(cluster[node], KeyRange.All, new ScanOptions { MaxStaleness = s_long, Reverse = true, Limit = 2 }),
             Is.EqualTo(new[] { "key-0019=19", "key-0018=18" }));
+        await Task.Delay(5);
         Assert.ThrowsAsync<ShardUnavailableException>(
             async () => await cluster[node].GetAsync(Key(0), new ReadOptions { MaxStaleness = TimeSpan.FromMilliseconds(1) }),
             "older than the bound");

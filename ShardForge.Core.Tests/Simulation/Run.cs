@@ -6,6 +6,8 @@ namespace ShardForge.Tests.Simulation;
 /// <summary>The run of one seed: start, workloads under faults, recovery, and the final checks.</summary>
 internal sealed class Run(World world, Dice dice)
 {
+    private static long s_stagingBytes;
+
     private readonly Workload[] _workloads =
         [.. world.Plan.Workloads.Select(name => Workload.All.Single(each => each.Name == name).Create(dice.Split()))];
 
@@ -22,6 +24,7 @@ internal sealed class Run(World world, Dice dice)
         Probes.Bind();
         LimitKnobs.Load(AppContext.BaseDirectory);
         Report.WatchProcess();
+        s_stagingBytes = StagedOutcomes.DefaultBufferBytes;
         while (Console.ReadLine() is { } line)
             Execute(RunOptions.FromLine(line));
         return 0;
@@ -31,8 +34,14 @@ internal sealed class Run(World world, Dice dice)
     {
         foreach ((System.Reflection.MethodInfo method, HookAttribute hook) in HookAttribute.All)
         {
+            bool applies = method.DeclaringType!.Name switch
+            {
+                nameof(RuntimeHooks) or nameof(LibraryHooks) or nameof(Neglect) => true,
+                nameof(SuiteHooks) or nameof(SuiteSockets) => options.IsTest,
+                _ => !options.IsTest,
+            };
             if (method.DeclaringType != typeof(KnownBugs))
-                hook.Switch(method, isOn: method.Name != options.WithoutHook);
+                hook.Switch(method, isOn: applies && method.Name != options.WithoutHook);
         }
 
         RuntimeHooks.Reset();
@@ -44,11 +53,31 @@ internal sealed class Run(World world, Dice dice)
         Events.Reset();
         Chronicle.Reset(options.Explains);
         Interruptions.Reset();
+        Neglect.Reset();
         Overload.Reset();
         RarePaths.Reset();
+        SuiteSockets.Reset();
         Invariants.Begin();
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);
+        if (options.IsTest)
+        {
+            LimitKnobs.Choose(dice.Split(), LimitKnobs.None);
+            StagedOutcomes.DefaultBufferBytes = s_stagingBytes;
+            Report.Begin(options, $"the test {options.Test}");
+            SuiteRun.Execute(options, new(dice.Next() + (ulong)options.Variation));
+        }
+        else
+        {
+            RunWorkloads(options, dice);
+        }
+
+        Report.Print();
+        Console.WriteLine(Worker.EndOfRun);
+    }
+
+    private static void RunWorkloads(RunOptions options, Dice dice)
+    {
         Setup? setups = options.Setups.Length == 0 ? null : Enum.Parse<Setup>(options.Setups, ignoreCase: true);
         Plan plan = Plan.Choose(options.Seed, dice.Split(), setups, options.IsEncrypted ? Setup.Encrypted : Setup.None);
         plan = plan with
@@ -60,17 +89,20 @@ internal sealed class Run(World world, Dice dice)
         LimitKnobs.Choose(dice.Split(), options.Knobs);
         Homes.ColocatesByDefault = () => plan.Colocates;
         StagedOutcomes.DefaultBufferBytes = plan.StagingBytes;
-        Report.Begin(options, plan);
-        Scheduler.Run(dice.Split(), () =>
-            Report.Watch(new Run(new World(plan, dice.Split()), dice.Split()).DirectAsync(TimeSpan.FromSeconds(options.Seconds))));
-        Report.Print();
-        Console.WriteLine(Worker.EndOfRun);
+        Report.Begin(options, plan.ToString());
+        Dice history = new(dice.Next() + (ulong)options.Variation);
+        Scheduler.Run(history.Split(), () =>
+            Report.Watch(new Run(new World(plan, history.Split()), history.Split()).DirectAsync(TimeSpan.FromSeconds(options.Seconds))));
     }
 
     private async Task DirectAsync(TimeSpan length)
     {
-        foreach (Workload workload in _workloads)
-            await workload.RunAloneAsync();
+        using (dice.OneIn(2) ? Neglect.Begin(dice.Split(), longest: 20) : null)
+        {
+            foreach (Workload workload in _workloads)
+                await workload.RunAloneAsync();
+        }
+
         if (!_workloads.Any(static workload => workload.Roles.Any()))
             Scheduler.End();
         world.Begun = Scheduler.RunningTime;

@@ -12,10 +12,13 @@ internal static class Leftovers
 {
     public static async Task CheckAsync(World world, Dice dice)
     {
+        // An archive whose buffer is smaller than a segment sends one buffer every 30 seconds, and reads its backlog from a file.
+        bool isSlow = world.Plan.Workloads.Contains("schedule")
+            && LimitKnobs.Drawn.Contains("ArchiveSender.BufferBytesMax", StringComparison.Ordinal);
         foreach (Machine machine in world.Members)
         {
-            await World.UntilAsync($"{machine.Name} keeps nothing that it does not need", () => machine.CallAsync(
-                static node => Task.FromResult(node.IsOpen ? Find(node).FirstOrDefault() : "it is opening"), otherwise: "it is down"));
+            await World.UntilAsync($"{machine.Name} keeps nothing that it does not need", () => machine.CallAsync(node =>
+                Task.FromResult(node.IsOpen ? Find(node, isSlow).FirstOrDefault() : "it is opening"), otherwise: "it is down"));
         }
 
         Machine searched = dice.Pick(world.Serving);
@@ -27,6 +30,7 @@ internal static class Leftovers
     public static async Task StopAsync(Machine machine, Dice dice)
     {
         using IDisposable? stalls = dice.OneIn(2) ? RarePaths.Stall(dice.Split(), longest: 20, oneIn: 8) : null;
+        using IDisposable? neglect = stalls is null ? Neglect.Begin(dice.Split(), longest: 40) : null;
         SimulatedProcess? process = machine.Node?.Process;
         await Quiescence.StopAsync(machine);
         OpenFiles.RequireNone(process, "has stopped its node");
@@ -42,7 +46,7 @@ internal static class Leftovers
             .Select(static file => file.Path);
     }
 
-    private static IEnumerable<string> Find(NodeProcess process)
+    private static IEnumerable<string> Find(NodeProcess process, bool hasSlowFeed)
     {
         (NodeRuntime node, IFileSystem files) = (process.Db!.Node, process.Process.Disk!.Durability.Unsynced.Visible);
         OpenFiles.FreeRetired();
@@ -52,6 +56,8 @@ internal static class Leftovers
         // An encrypted file whose header has found the disk full stays empty until the next open.
         bool TakesSpace(string path)
         {
+            if (path.EndsWith(".changes", StringComparison.Ordinal) && hasSlowFeed)
+                return false;
             using IFile? file = files.FileExists(path) ? files.Open(path, FileOpenMode.Read) : null;
             return file is not { Length: 0 };
         }

@@ -14,12 +14,13 @@ internal static class Report
 
     private static readonly TimeSpan s_batonLimit = TimeSpan.FromMinutes(5), s_eventCpuLimit = TimeSpan.FromSeconds(30);
 
-    // A bug can make each event dearer than the last. No seed needs this long without one.
-    private static readonly TimeSpan s_bugCpuLimit = TimeSpan.FromSeconds(60);
+    // A bug can make each event dearer than the last. No seed or test needs this long without one.
+    private static readonly TimeSpan s_bugCpuLimit = TimeSpan.FromSeconds(60), s_testCpuLimit = TimeSpan.FromSeconds(30);
+    private static readonly TextWriter s_output = Console.Out;
     private static readonly List<Line> s_trace = [];
     private static readonly SortedDictionary<string, long> s_counts = new(StringComparer.Ordinal);
     private static RunOptions s_options = null!;
-    private static Plan s_plan = null!;
+    private static string s_plan = "";
     private static string? s_problem;
     private static TimeSpan s_cpu;
 
@@ -40,7 +41,7 @@ internal static class Report
         new Thread(WatchBaton) { IsBackground = true }.Start();
     }
 
-    public static void Begin(RunOptions options, Plan plan)
+    public static void Begin(RunOptions options, string plan)
     {
         (s_options, s_plan, s_problem) = (options, plan, null);
         s_trace.Clear();
@@ -69,6 +70,15 @@ internal static class Report
         Scheduler.End();
     }
 
+    /// <summary>Ends the run of a test that cannot be simulated.</summary>
+    [DoesNotReturn]
+    public static void Skip(string why)
+    {
+        Count("skipped");
+        s_plan += $" is skipped. {why.ReplaceLineEndings(" ")}";
+        Scheduler.End();
+    }
+
     public static void Print()
     {
         string? problem = s_problem;
@@ -76,7 +86,7 @@ internal static class Report
         Scheduler.EventLog?.Dispose();
         if (problem is not null || s_options.KeepsTrace)
             File.WriteAllLines(s_options.TraceFile,
-                [$"{s_plan}", LimitKnobs.Drawn, .. s_trace.Select(static line => line.ToString()), problem ?? "Passed.", .. history]);
+                [s_plan, LimitKnobs.Drawn, .. s_trace.Select(static line => line.ToString()), problem ?? "Passed.", .. history]);
         if (problem is not null)
         {
             Console.WriteLine($"{problem}\n\nThat was at {Scheduler.Now.TotalSeconds:F6} s, with {s_plan}.\nThe last faults and calls:");
@@ -88,6 +98,7 @@ internal static class Report
         }
 
         (s_counts["events"], s_counts["simulated seconds"]) = (Scheduler.EventCount, (long)Scheduler.RunningTime.TotalSeconds);
+        (s_counts["steps"], s_counts["milliseconds"]) = (Probes.Passes, (long)Scheduler.RunningTime.TotalMilliseconds);
         foreach ((string what, long count) in s_counts)
             Console.WriteLine($"#{what}={count}");
         Console.WriteLine($"#plan={s_plan}\n#hash={Scheduler.Hash:x16}");
@@ -105,6 +116,7 @@ internal static class Report
     private static void Abort(string problem)
     {
         (RuntimeInternals.IsSimulated, s_problem) = (false, problem);
+        Console.SetOut(s_output);
         Print();
         Environment.Exit(1);
     }
@@ -115,11 +127,12 @@ internal static class Report
         (RunOptions? Run, long Events, long At, TimeSpan Cpu) seen = (null, -1, 0, default);
         while (true)
         {
-            Thread.Sleep(TimeSpan.FromSeconds(5));
+            Thread.Sleep(TimeSpan.FromSeconds(1));
             if (s_options is null || !ReferenceEquals(seen.Run, s_options) || seen.Events != Scheduler.EventCount)
                 seen = (s_options, Scheduler.EventCount, Stopwatch.GetTimestamp(), Environment.CpuUsage.TotalTime);
-            if (s_options is { Bug.Length: > 0 } && Environment.CpuUsage.TotalTime - s_cpu > s_bugCpuLimit)
-                Abort($"The run has not ended after {s_bugCpuLimit.TotalSeconds} CPU seconds.");
+            TimeSpan limit = s_options is { IsTest: true } ? s_testCpuLimit : s_bugCpuLimit;
+            if (s_options is { Bug.Length: > 0 } or { IsTest: true } && Environment.CpuUsage.TotalTime - s_cpu > limit)
+                Abort($"The run has not ended after {limit.TotalSeconds} CPU seconds.");
             if (seen.Events > EventsMax)
                 Abort($"The run has not ended after {EventsMax:N0} events.");
             if (Stopwatch.GetElapsedTime(seen.At) > s_batonLimit || Environment.CpuUsage.TotalTime - seen.Cpu > s_eventCpuLimit)

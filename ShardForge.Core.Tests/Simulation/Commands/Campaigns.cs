@@ -6,9 +6,10 @@ namespace ShardForge.Tests.Simulation;
 /// <param name="jobs">How many seeds run at once.</param>
 /// <param name="journal">The results of an earlier command that this one resumes, or null.</param>
 /// <param name="coverageMin">The share of branches, in percent, that the seeds must take, or null if it is not measured.</param>
-internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
+/// <param name="recordsCosts">Whether the <see cref="Costs"/> of the tests are written, and not checked.</param>
+internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin, bool recordsCosts)
 {
-    private const int LengthMax = 200;
+    private const int LengthMax = 200, VariationsMax = 9, ControlsMin = 4;
 
     /// <summary>Runs seeds until they or the CPU time are used up, and sums up what they have reached.</summary>
     /// <param name="runs">The seeds.</param>
@@ -29,23 +30,20 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
         RunResult[] results = RunAll(runs, cpuSecondsMax), passed = Array.FindAll(results, static each => each.Problem is null);
         bool areSound = Conclude(results, repeats);
         Prey[] all = [.. bugs.Select(bug => new Prey(bug.Key, bug.Value, passed))];
-        RunResult? cheapest = passed.MinBy(static each => each.Number("events"));
+        RunResult? cheapest = passed.MinBy(static each => (each.Options.IsTest, each.Number("events")));
         Console.WriteLine("\n| bug | place | seed | CPU seconds | what failed |\n|---|---|---|---|---|");
         ForEach(all, (worker, bug) =>
         {
-            foreach (RunResult without in bug.ChooseRuns().TakeWhile(_ => bug is { IsSuspect: true, IsFound: false }
+            foreach (RunOptions without in bug.ChooseRuns().TakeWhile(_ => bug is { IsSuspect: true, IsFound: false }
                 && bug.CpuSeconds < bugSecondsMax))
             {
-                RunResult result = Run(worker, without.Options with { Bug = bug.Name });
-                bug.Note(result, without);
-                if (result.Problem is null)
+                RunResult result = RunBug(worker, without with { Bug = bug.Name }, cheapest!);
+                bug.Note(result);
+                if (result.Problem is null || !IsCause(worker, result.Options, cheapest!))
                     continue;
+                (string run, bug.IsFound) = ($"{without.Seed}/{without.Variation} {without.Test}".TrimEnd(), true);
                 string problem = string.Concat(result.Problem.Split('\n')[0].Take(LengthMax));
-                Console.WriteLine($"| {bug.Name} | {bug.Place} | {without.Options.Seed} | {bug.CpuSeconds:0} | {problem} |");
-
-                // A bug can leave the library's statics or its native memory corrupt, for which the next one must not get the credit.
-                if (worker.HasJustRun(result) && worker.Run(cheapest!.Options).Hash != cheapest.Hash)
-                    worker.Dispose();
+                Console.WriteLine($"| {bug.Name} | {bug.Place} | {run} | {bug.CpuSeconds:0} | {problem} |");
             }
 
             if (!bug.IsFound)
@@ -72,7 +70,8 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
         HashSet<int> reached = [.. results.SelectMany(static each => each.ReachedSites).Where(Probes.Names.ContainsKey)];
         if (reached.Count > 0)
             ListUnreached(reached);
-        Console.WriteLine($"{results.Count(static each => each.Problem is not null)} of {results.Length} seeds failed. "
+        Console.WriteLine($"{results.Count(static each => each.Problem is not null)} of {results.Length} runs failed"
+            + (Sum("skipped") > 0 ? $", and {Sum("skipped")} tests were skipped. " : ". ")
             + $"{Sum("faults")} faults took {Sum("cpu"):0} CPU s, which is {Sum("faults") * 3_600 / Sum("cpu"):0} an hour.");
 
         double Sum(string name) => results.Sum(each => each.Number(name));
@@ -125,16 +124,51 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
     private RunResult[] RunAll(IEnumerable<RunOptions> runs, double cpuSecondsMax)
     {
         ConcurrentQueue<RunResult> results = [];
-        ForEach(runs.TakeWhile(_ => results.Sum(static each => each.CpuSeconds) < cpuSecondsMax), (worker, options) =>
+        long milliseconds = 0;
+        ForEach(runs.TakeWhile(_ => Volatile.Read(ref milliseconds) / 1e3 < cpuSecondsMax), (worker, options) =>
         {
             RunResult result = Run(worker, options);
+            Interlocked.Add(ref milliseconds, (long)(result.CpuSeconds * 1e3));
             results.Enqueue(result);
             Console.WriteLine(result.Problem is null ? result : Explain(worker, result));
         });
         return [.. results.OrderBy(static each => each.Options.Seed)];
     }
 
-    private RunResult Run(Worker worker, RunOptions options) => journal?.Run(worker, options) ?? worker.Run(options);
+    // One run may meet an election or a timeout by chance, so a test is too dear only if two variations agree.
+    private RunResult Run(Worker worker, RunOptions options)
+    {
+        RunResult result = RunOnce(options);
+        return !recordsCosts && Costs.FindExcess(result) is { } excess
+            && Enumerable.Range(1, 2).All(step =>
+                Costs.FindExcess(RunOnce(options with { Variation = options.Variation + step })) is not null)
+            ? result with { Problem = excess } : result;
+
+        RunResult RunOnce(RunOptions given) => journal?.Run(worker, given) ?? worker.Run(given);
+    }
+
+    // A bug can leave the library's statics or its native memory corrupt, for which the next run must not get the credit.
+    private RunResult RunBug(Worker worker, RunOptions options, RunResult control)
+    {
+        RunResult result = Run(worker, options);
+        if (result.Problem is not null && worker.HasJustRun(result) && worker.Run(control.Options).Hash != control.Hash)
+            worker.Dispose();
+        return result;
+    }
+
+    // The run must pass without the bug. But any change of the code changes the order of threads, on which a test may depend by itself. So
+    // a test must fail a second time, and pass a few times without the bug.
+    private bool IsCause(Worker worker, RunOptions failed, RunResult control)
+    {
+        RunOptions[] runs = [.. Enumerable.Range(0, failed.IsTest ? VariationsMax : 1)
+            .Select(step => failed with { Variation = failed.Variation + step })];
+        int again = failed.IsTest ? Array.FindIndex(runs, 1, each => RunBug(worker, each, control).Problem is not null) : 0;
+        RunResult? unsound = runs.Take(again < 0 ? 0 : Math.Max(again + 1, ControlsMin)).Select(each => Run(worker, each with { Bug = "" }))
+            .FirstOrDefault(static each => each.Problem is not null);
+        if (unsound is not null)
+            Console.WriteLine(unsound);
+        return again >= 0 && unsound is null;
+    }
 
     private bool Conclude(RunResult[] results, int repeats)
     {
@@ -143,7 +177,10 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin)
         if (!isCovered)
             Console.WriteLine($"error: the seeds must take {coverageMin} % of the branches, and every knob must work.");
         Summarize(results);
-        bool doRepeat = repeats == 0 || CheckDeterminism([.. Enumerable.Reverse(results).Take(repeats)]);
+        if (recordsCosts)
+            Costs.Record(results);
+        bool doRepeat = repeats == 0
+            || CheckDeterminism([.. Enumerable.Reverse(results).Where(static each => !each.Options.IsTest).Take(repeats)]);
         return isCovered && doRepeat && Array.TrueForAll(results, static each => each.Problem is null);
     }
 

@@ -40,6 +40,18 @@ internal static class CommandLine
             || LimitKnobs.All.Any(each => each.Name == name) || PeriodKnobs.Names.Contains(name)) },
     };
 
+    private static readonly Option<string> s_test =
+        new("--test") { Description = "Runs the suite's tests whose names contain this text, in place of the workloads." };
+
+    private static readonly Option<int?> s_suite = new("--suite")
+    {
+        Description = "Shares out the suite's tests among so many seeds, which run them after their workloads.",
+        Validators = { static given => Validate(given, static count => int.TryParse(count, out int seeds) && seeds > 0) },
+    };
+
+    private static readonly Option<int> s_variation = new("--variation") { Description = "Gives the plan of each seed another history." };
+    private static readonly Option<bool> s_costs = new("--record-costs") { Description = "Writes what the tests cost to Costs.tsv." };
+
     private static readonly Option<double?> s_coverage =
         new("--coverage") { Description = "Lists the branches that no seed takes, and fails if fewer than so many percent are taken." };
 
@@ -61,7 +73,7 @@ internal static class CommandLine
         Command("mutate", "Runs seeds, and then with each mutant that they reach, for 100 CPU seconds.", [s_mutants, s_draw, s_bugCpu],
             static given => Hunt(given, Mutants.Draw(given.GetValue(s_mutants), given.GetValue(s_draw)), 100)),
         Command("bugs", "Runs seeds, and then with each known bug that they reach, for ten CPU minutes.", [s_bug, s_bugCpu], static given =>
-            Hunt(given, (given.GetValue(s_bug)?.Split(',') ?? KnownBugs.Names).ToDictionary(static bug => bug, static _ => ""), 600)),
+            Hunt(given, Mutants.Locate(given.GetValue(s_bug)?.Split(',') ?? KnownBugs.Names), 600)),
     }.Parse(arguments).Invoke();
 
     private static Command Command(string name, string description, Option[] own, Func<ParseResult, int> run)
@@ -69,7 +81,7 @@ internal static class CommandLine
         Command command = new(name, description)
         {
             s_seeds, s_jobs, s_seconds, s_cpu, s_workloads, s_faults, s_setups, s_encrypted, s_knobs, s_trace, s_repeat, s_resume,
-            s_coverage,
+            s_coverage, s_test, s_suite, s_costs, s_variation,
         };
         Array.ForEach(own, command.Add);
         command.SetAction(given =>
@@ -96,12 +108,22 @@ internal static class CommandLine
         LimitKnobs.Load(PrivateRuntime.App);
         return mutants.FirstOrDefault(static each => !Probes.BugSites.ContainsKey(each)) is { } unknown
             ? throw new InvalidOperationException($"This build has no mutant {unknown}.")
-            : new(given.GetValue(s_jobs), given.GetValue(s_resume) ? new() : null, coverage);
+            : new(given.GetValue(s_jobs), given.GetValue(s_resume) ? new() : null, coverage, given.GetValue(s_costs));
     }
 
-    private static RunOptions[] RunsOf(ParseResult given, string bug) => Array.ConvertAll(given.GetValue(s_seeds)!, seed => new RunOptions
+    private static IEnumerable<RunOptions> RunsOf(ParseResult given, string bug)
+    {
+        (string? text, int? seeds) = (given.GetValue(s_test), given.GetValue(s_suite));
+        Func<int, IEnumerable<string>> tests = text is null && seeds is null ? static _ => [] : SuiteTests.Deal(text ?? "", seeds ?? 1);
+        return from seed in given.GetValue(s_seeds)!
+               from test in text is null ? tests(seed).Prepend("") : tests(seed)
+               select OptionsOf(given, seed, bug) with { Test = test };
+    }
+
+    private static RunOptions OptionsOf(ParseResult given, int seed, string bug) => new()
     {
         Seed = seed,
+        Variation = given.GetValue(s_variation),
         Seconds = given.GetValue(s_seconds),
         Workloads = given.GetValue(s_workloads) ?? "",
         Faults = given.GetValue(s_faults) ?? "",
@@ -110,7 +132,7 @@ internal static class CommandLine
         Knobs = given.GetValue(s_knobs) ?? "",
         Bug = bug,
         KeepsTrace = given.GetValue(s_trace),
-    });
+    };
 
     private static Option<string> Names(string option, IEnumerable<string> known, Func<string, bool>? isAlsoKnown = null) => new(option)
     {

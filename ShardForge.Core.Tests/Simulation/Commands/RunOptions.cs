@@ -1,4 +1,7 @@
+using System.IO.Hashing;
+using System.Text;
 using System.Text.Json;
+using System.Text.Json.Serialization;
 
 namespace ShardForge.Tests.Simulation;
 
@@ -8,6 +11,9 @@ internal sealed record RunOptions
     public const int DefaultSeconds = 6;
 
     public int Seed { get; init; }
+
+    /// <summary>Gives the seed another history, with the same cluster, workloads, kinds of faults and limits.</summary>
+    public int Variation { get; init; }
 
     /// <summary>The simulated time in which faults begin.</summary>
     public int Seconds { get; init; } = DefaultSeconds;
@@ -23,6 +29,9 @@ internal sealed record RunOptions
 
     /// <summary>The limits that are small; see <see cref="LimitKnobs.Choose"/>.</summary>
     public string Knobs { get; init; } = "";
+
+    /// <summary>The one of the <see cref="SuiteTests"/> that runs in place of the workloads.</summary>
+    public string Test { get; init; } = "";
 
     /// <summary>Known bugs, or one mutant.</summary>
     public string Bug { get; init; } = "";
@@ -42,12 +51,17 @@ internal sealed record RunOptions
     /// <summary>The folder for traces. A worker is started in it.</summary>
     public static string Folder => Directory.CreateDirectory(Path.Combine(AppContext.BaseDirectory, "traces")).FullName;
 
-    public string TraceFile => $"{Seed}{(Bug.Length == 0 ? "" : "-")}{Bug}.txt";
+    [JsonIgnore]
+    public bool IsTest => Test.Length > 0;
+
+    public string TraceFile => $"{Seed}{(IsTest ? $"-{Crc32.HashToUInt32(Encoding.UTF8.GetBytes(Test)):x}" : "")}"
+        + $"{(Variation == 0 ? "" : $"-{Variation}")}{(Bug.Length == 0 ? "" : "-")}{Bug}.txt";
 
     /// <summary>The command that repeats this run, from the root of the repository.</summary>
     public string Command => $"dotnet run --project ShardForge.Core.Tests/Simulation -- run {Seed}"
         + Option("seconds", Seconds == DefaultSeconds ? "" : $"{Seconds}") + Option("workloads", Workloads) + Option("faults", Faults)
-        + Option("setups", Setups) + Option("knobs", Knobs) + Option("bug", Bug) + (IsEncrypted ? " --encrypted" : "");
+        + Option("variation", Variation == 0 ? "" : $"{Variation}") + Option("setups", Setups) + Option("knobs", Knobs) + Option("bug", Bug)
+        + (IsEncrypted ? " --encrypted" : "") + (IsTest ? $" --test '{Test.Replace("'", @"'\''", StringComparison.Ordinal)}'" : "");
 
     public static RunOptions FromLine(string line) => JsonSerializer.Deserialize<RunOptions>(line)!;
 

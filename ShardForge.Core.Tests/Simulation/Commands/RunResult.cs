@@ -33,9 +33,10 @@ internal sealed record RunResult(RunOptions Options, string? Problem, IReadOnlyD
 
     public double Number(string name) => double.Parse(Figures.GetValueOrDefault(name, "0"), CultureInfo.InvariantCulture);
 
-    public override string ToString() => Problem is null
-        ? $"Seed {Options.Seed} passed: {Number("faults")} faults, {Number("calls done")} calls, {Number("events")} events, "
-            + $"{Number("simulated seconds")} s in {CpuSeconds:0.0} CPU s; {Figures["plan"]}"
-        : $"\nerror: seed {Options.Seed} failed. Repeat it with: {Options.Command}\n{Problem}\n"
-            + $"The whole trace is in {Path.Combine(RunOptions.Folder, Options.TraceFile)}\n";
+    public override string ToString() => Problem is not null
+        ? $"\nerror: seed {Options.Seed} failed. Repeat it with: {Options.Command}\n{Problem}\n"
+            + $"The whole trace is in {Path.Combine(RunOptions.Folder, Options.TraceFile)}\n"
+        : Options.IsTest ? $"Seed {Options.Seed}: {Number("events")} events in {CpuSeconds:0.00} CPU s; {Figures["plan"]}"
+        : $"Seed {Options.Seed} passed: {Number("faults")} faults, {Number("calls done")} calls, {Number("events")} events, "
+            + $"{Number("simulated seconds")} s in {CpuSeconds:0.0} CPU s; {Figures["plan"]}";
 }

@@ -17,6 +17,7 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
     private static readonly long s_bytesMax =
         Math.Max(2_500L * 1024 * 1024, GC.GetGCMemoryInfo().TotalAvailableMemoryBytes / (2 * Environment.ProcessorCount));
 
+    private DirectoryInfo? _temporary;
     private Process? _process;
     private RunResult? _last;
 
@@ -42,7 +43,8 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
         _process?.Kill();
         _process?.WaitForExit();
         _process?.Dispose();
-        _process = null;
+        _temporary?.Delete(recursive: true);
+        (_process, _temporary) = (null, null);
     }
 
     private Process Start()
@@ -58,6 +60,7 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
 
         // The library reads the number of CPUs, the size of the memory and some variables, so they must be the same on every machine.
         start.Environment.Clear();
+        start.Environment["TMPDIR"] = (_temporary = Directory.CreateTempSubdirectory("sf-")).FullName;
         start.Environment["DOTNET_PROCESSOR_COUNT"] = "1";
         start.Environment["DOTNET_GCHeapHardLimit"] = "0x100000000";
         start.Environment["DOTNET_GCgen0size"] = variesRuntime ? "0x1000000" : "0x6000000";

@@ -58,6 +58,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("request", Lane.Environment, 4, NetworkFaults.FailRequestsAsync),
         new("rare-timeout", Lane.Standing, 1, RarePaths.TimeOutAsync),
         new("rare-stall", Lane.Standing, 1, RarePaths.StallAsync),
+        new("neglect", Lane.Standing, 1, Neglect.StrikeAsync),
         new("transfer", Lane.Administrator, 3, Administrator.TransferLeadershipAsync),
         new("split", Lane.Administrator, 2, Administrator.SplitAsync),
         new("compact", Lane.Administrator, 1, Administrator.CompactAsync),

@@ -94,36 +94,25 @@ internal static class MachineFaults
     }
 
     /// <summary>
-    /// Kills a process between a change of a name and its fsync, and cuts the power when the next one has relied on that name.
+    /// Kills a process between a change of a name and its fsync, often again in each of its next starts, and cuts the power when the last
+    /// one has relied on those names.
     /// </summary>
     public static async Task KillBeforeFsyncAsync(Nemesis nemesis)
     {
         // A start has many steps of its own.
         if (nemesis.Dice.OneIn(2))
             await EndAsync(nemesis, [await nemesis.AimAsync()]);
-        TaskCompletionSource<Machine?> victim = new();
-        bool isStruck = false;
-        using (Events.Watch((process, what) =>
+        Machine? machine = null;
+        for (int left = nemesis.Dice.Pick(1, 1, 3, 8); left > 0 && await UntilFsyncAsync(nemesis, machine) is { } struck; left--)
         {
-            if (isStruck || !what.StartsWith(Events.BeforeFsync, StringComparison.Ordinal) || !Scheduler.MayPreempt()
-                || Array.Find(nemesis.World.Serving, each => each.Node?.Process == process) is not { } struck || !nemesis.Dice.OneIn(2))
-            {
-                return;
-            }
-
-            isStruck = true;
-            Report.Step($"{process.Name} is about to do {what}.");
-            Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () => victim.TrySetResult(struck));
-            Scheduler.Sleep(TimeSpan.FromMilliseconds(5));
-        }))
-        {
-            Scheduler.Post(Scheduler.Director, TimeSpan.FromSeconds(1.5), () => victim.TrySetResult(null));
-            await victim.Task;
+            using IDisposable fault = nemesis.Begin(Effects.Outage, $"{struck.Name} got killed");
+            using IDisposable down = (machine = struck).KeepDown();
+            struck.Kill();
+            await Task.Delay(nemesis.Dice.AnyScale(1, 100));
         }
 
-        if (await victim.Task is not { } machine)
+        if (machine is null)
             return;
-        await EndAsync(nemesis, [machine], cutsPower: false);
         await nemesis.BrieflyAsync();
         await Task.Delay(nemesis.Dice.AnyScale(10, 1_000));
         await EndAsync(nemesis, [machine], cutsPower: true);
@@ -224,6 +213,31 @@ internal static class MachineFaults
     }
 
     private static string NamesOf(Machine[] machines) => string.Join(", ", machines.Select(static machine => machine.Name));
+
+    /// <summary>Holds up a process just before the fsync of a name, and returns its machine, or null if none comes soon.</summary>
+    private static async Task<Machine?> UntilFsyncAsync(Nemesis nemesis, Machine? only)
+    {
+        TaskCompletionSource<Machine?> victim = new();
+        bool isStruck = false;
+        using (Events.Watch((process, what) =>
+        {
+            if (isStruck || !what.StartsWith(Events.BeforeFsync, StringComparison.Ordinal) || !Scheduler.MayPreempt()
+                || Array.Find(nemesis.World.Serving, each => each.Node?.Process == process) is not { } struck
+                || struck != (only ?? struck) || !nemesis.Dice.OneIn(2))
+            {
+                return;
+            }
+
+            isStruck = true;
+            Report.Step($"{process.Name} is about to do {what}.");
+            Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () => victim.TrySetResult(struck));
+            Scheduler.Sleep(TimeSpan.FromMilliseconds(5));
+        }))
+        {
+            Scheduler.Post(Scheduler.Director, TimeSpan.FromSeconds(1.5), () => victim.TrySetResult(null));
+            return await victim.Task;
+        }
+    }
 
     private static Task EndAsync(Nemesis nemesis, Machine[] machines) => EndAsync(nemesis, machines, cutsPower: nemesis.Dice.OneIn(2));
 

@@ -35,7 +35,4 @@ internal static class Overload
         for (int i = 0; i < (s_inForce.Count > 0 ? AdmissionPolicy.GiveUpsMin : 1); i++)
             HookAttribute.Original(policy).NoteGiveUp(now, after);
     }
-
-    [Hook(typeof(LongWork), "get_" + nameof(LongWork.OfProcess))]
-    public static LongWork LongWorkOfProcess() => Scheduler.Current.Process.LongWork;
 }

@@ -3,6 +3,8 @@ using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Formats;
+using ShardForge.Network;
+using ShardForge.Node.Membership;
 using ShardForge.Storage.Lsm;
 using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Manifest;
@@ -18,6 +20,8 @@ internal sealed class Durability
 {
     private const string IncomingObjects = "/.incoming/";
 
+    // A node does without these, or makes them again.
+    private static readonly string[] s_volatileNames = ["peer-runs", DiskReserve.FileName];
     private static readonly Dictionary<IFileSystem, Durability> s_volumes = [];
     private static readonly Dictionary<FaultyContent, SimulatedProcess> s_lastWriters = [];
 
@@ -26,6 +30,10 @@ internal sealed class Durability
 
     // The process that has created each segment under its final name, which only a copy of the log does.
     private readonly Dictionary<string, SimulatedProcess> _copiers = new(StringComparer.Ordinal);
+
+    // The files that the present process has opened during its recovery, and the changes of names that it has found.
+    private readonly List<string> _opened = [];
+    private NameChange[] _inherited = [];
 
     public Durability(FaultyFileSystem files) => (Unsynced, s_volumes[files]) = (new(files), this);
 
@@ -79,6 +87,8 @@ internal sealed class Durability
             CheckDeletion(path);
         else if (kind == FileOperationKind.Open && !Visible.FileExists(path))
             NoteCreation(path);
+        else if (kind == FileOperationKind.Open && _inherited.Length > 0)
+            _opened.Add(path);
     }
 
     /// <summary>Fails the run unless a file is durable with its name.</summary>
@@ -86,6 +96,25 @@ internal sealed class Durability
     {
         if (Unsynced.HasBytes(path) || Unsynced.MayVanish(path))
             Fail($"{deed}, although {path} is not durable");
+    }
+
+    /// <summary>Notes the names that the earlier processes have left without an fsync.</summary>
+    public void Inherit()
+    {
+        _inherited = Unsynced.ListChanges();
+        _opened.Clear();
+    }
+
+    /// <summary>Fails the run if a process that has recovered uses a file which a power cut would take from it.</summary>
+    public void RequireInheritance()
+    {
+        foreach (string path in _opened.Where(Visible.FileExists))
+        {
+            if (Unsynced.FindVanishing(path, _inherited) is { } name && !s_volatileNames.Contains(NameOf(path)))
+                Fail($"has recovered from {path}, although {name} is not durable");
+        }
+
+        _inherited = [];
     }
 
     /// <summary>Fails the run unless one of some directories is a durable copy of an engine or an image.</summary>
@@ -144,6 +173,16 @@ internal sealed class Durability
             RequireGeneration(replica, generation: 1);
     }
 
+    // Only the refusal keeps an old copy from serving when it starts again without the peers that knew better (R38).
+    [Hook(typeof(RunFile), nameof(RunFile.TryWrite), Kind = HookKind.Wraps)]
+    public static bool StoreRuns(RunFile file, DirectoryRun[] runs, string? refusal)
+    {
+        bool isWritten = HookAttribute.Original(file).TryWrite(runs, refusal);
+        if (isWritten && refusal is not null)
+            Scheduler.Current.Process.Disk?.Durability.RequireFile(PathOf(file), "has stored its refusal");
+        return isWritten;
+    }
+
     private static void RequireGeneration(ReplicaId replica, long generation)
     {
         if (Invariants.Apply && Scheduler.Current.Process.Disk is { } disk)
@@ -183,10 +222,13 @@ internal sealed class Durability
             Fail($"{deed}, although {parent} is not durable");
 
         // What a file names is durable before it: the manifest before CURRENT, and a moved log before the map of the disks.
+        // So is the removal of the replicas from a disk that the map forgets.
         IEnumerable<string> named = NameOf(target) switch
         {
             CurrentFile.Name => Visible.ListFiles(directory).Where(IsManifest).Where(Unsynced.MayVanish),
-            "disks" => Visible.ListDirectories("/").SelectMany(root => Visible.ListFiles($"{root}/log")).Where(IsVolatileCopy),
+            "disks" => Visible.ListDirectories("/").SelectMany(root => Visible.ListFiles($"{root}/log")).Where(IsVolatileCopy)
+                .Concat(Visible.ListDirectories("/").Select(static root => $"{root}/shards")
+                    .Where(path => _inherited.Length == 0 && !Visible.DirectoryExists(path) && Unsynced.HasChange(path))),
             _ => [],
         };
         foreach (string path in named)
@@ -207,6 +249,10 @@ internal sealed class Durability
         // Without its identity, what comes back in a directory would count as somebody else's.
         if (NameOf(path) == DiskIdentity.FileName && Unsynced.FindReturning(Path.GetDirectoryName(path)!) is { } deleted)
             Fail($"deletes {path}, although the deletion of {deleted} is not durable");
+
+        // The old map would name a log that is gone.
+        if (Path.GetExtension(path) == ".seg" && Unsynced.HasChange($"{SimulatedDisk.DataDirectory}/disks") && !_copiers.ContainsKey(path))
+            Fail($"deletes {path}, although the map of the disks is not durable");
         bool isObject = path.StartsWith(SimulatedStore.Folder, StringComparison.Ordinal) && !IsIncoming(path);
         if (isObject || NameOf(path) == "node")
             Owe(path);
@@ -245,6 +291,9 @@ internal sealed class Durability
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_directory")]
     private static extern ref string DirectoryOf(VersionSet versions);
+
+    [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "<path>P")]
+    private static extern ref string PathOf(RunFile file);
 
     [UnsafeAccessor(UnsafeAccessorKind.Field, Name = "_file")]
     private static extern ref IFile FileOf(ManifestWriter writer);

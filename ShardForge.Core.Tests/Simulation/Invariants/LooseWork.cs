@@ -11,12 +11,14 @@ internal static class LooseWork
     private static readonly List<(object Holder, Task Task, SimulatedProcess Process, TimeSpan At)> s_failed = [];
 
     // The application may still call a node that has stopped. That gets neither as far as Raft nor to the round of a periodic job.
-    // A read that was waiting for its replica to catch up may still run out of time.
+    // A read that was waiting for its replica to catch up may still run out of time. DotNext cancels its requests for votes, but does
+    // not wait for them to unwind.
     private static readonly int[] s_innerSites =
     [
         .. from site in Probes.Names
            where site.Value.EndsWith(site.Value.StartsWith("Consensus.", StringComparison.Ordinal) ? "Async" : ".RunRoundAsync",
                StringComparison.Ordinal) && !site.Value.Contains(".AppliedWaiters.", StringComparison.Ordinal)
+               && !site.Value.Contains("Vote", StringComparison.Ordinal)
            select site.Key,
     ];
 

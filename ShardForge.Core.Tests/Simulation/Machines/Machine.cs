@@ -19,7 +19,7 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
 
     public EndPoint Address => SimulatedNetwork.AddressOf(host, World.PeerPort);
 
-    public SimulatedDisk Disk { get; set; } = new(dice.Split());
+    public SimulatedDisk Disk { get; set; } = new(dice.Split(), isPrepared: dice.OneIn(2));
 
     /// <summary>The settings that say who the node is and where its cluster is. The next start uses them.</summary>
     public ShardForgeConfig Settings { get; set; } = new() { NodeId = name };

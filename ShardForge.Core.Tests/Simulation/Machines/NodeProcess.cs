@@ -54,6 +54,7 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         try
         {
             ShardForgeConfig config = world.Plan.Tune(_settings, world, machine, dice) with { LoggerFactory = log };
+            process.Disk!.Durability.Inherit();
             Db = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, CancellationToken.None);
             Report.Watch(WatchLivenessAsync());
             if (!_isStranger)
@@ -69,6 +70,8 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         }
 
         IsOpen = true;
+        if (!Db.IsClientNode)
+            process.Disk.Durability.RequireInheritance();
         Report.Detail("has opened its node");
         StartApplication();
     }

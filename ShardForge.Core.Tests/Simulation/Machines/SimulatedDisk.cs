@@ -15,11 +15,15 @@ internal sealed class SimulatedDisk
     private readonly Dice _dice;
     private byte[] _corrupt = [];
 
-    public SimulatedDisk(Dice dice)
+    /// <param name="dice">The source of all choices.</param>
+    /// <param name="isPrepared">Whether somebody has just made the data directory, without an fsync.</param>
+    public SimulatedDisk(Dice dice, bool isPrepared = false)
     {
         (_dice, TakesOtherEngine) = (dice, dice.OneIn(2));
-        Files = new(_memory, LostFiles, flushInner: false) { BeforeOperation = Prepare };
-        Durability = new(Files);
+        Files = new(_memory, LostFiles, flushInner: false);
+        if (isPrepared)
+            Files.CreateDirectory(DataDirectory);
+        (Files.BeforeOperation, Durability) = (Prepare, new(Files));
     }
 
     public FaultyFileSystem Files { get; }

@@ -16,6 +16,9 @@ internal sealed class Unsynced(FaultyFileSystem files)
 
     public static long DurableLengthOf(FaultyContent content) => DurableLength(content);
 
+    public static bool IsPending(NameJournal journal, string directory) =>
+        ChangesOf(journal).Exists(change => change.Pending.Contains(directory));
+
     /// <summary>Returns a file that is open or has unsynced bytes, or null.</summary>
     public FaultyContent? Find(string path) => ContentsOf(files).GetValueOrDefault(path);
 
@@ -30,6 +33,13 @@ internal sealed class Unsynced(FaultyFileSystem files)
     /// <summary>Returns a directory, or one of its parents, that can be gone, or null.</summary>
     public string? FindVanishing(string? directory) => directory is null || Changes.Count == 0 ? null
         : MayVanish(directory) ? directory : FindVanishing(Path.GetDirectoryName(directory));
+
+    /// <summary>Returns a path, or one of its parents, that can be gone because of one of some changes, or null.</summary>
+    public string? FindVanishing(string? path, NameChange[] among) => path is null ? null
+        : Array.Exists(among, change => change.Old is null && IsOf(change, path) && Changes.Contains(change)) ? path
+        : FindVanishing(Path.GetDirectoryName(path), among);
+
+    public NameChange[] ListChanges() => [.. Changes];
 
     /// <summary>Returns a deleted entry of a directory that can come back, or null.</summary>
     public string? FindReturning(string directory) =>

@@ -65,13 +65,14 @@ internal static unsafe class Branches
     }
 
     /// <summary>Shares out a point for each branch of a file among the runs that have taken it, and returns what each has got.</summary>
-    public static double[] RaritiesOf(RunResult[] results, string file)
+    /// <remarks>The branches of one method count ten times.</remarks>
+    public static double[] RaritiesOf(RunResult[] results, string file, string method)
     {
         (byte[][] bits, double[] points) = (Array.ConvertAll(results, BitsOf), new double[results.Length]);
-        foreach ((int branch, _) in s_places.Index().Where(place => place.Item.StartsWith(file + '\t', StringComparison.Ordinal)))
+        foreach ((int branch, string place) in s_places.Index().Where(each => each.Item.StartsWith(file + '\t', StringComparison.Ordinal)))
         {
             int[] takers = [.. Enumerable.Range(0, bits.Length).Where(run => Has(bits[run], branch))];
-            Array.ForEach(takers, run => points[run] += 1.0 / takers.Length);
+            Array.ForEach(takers, run => points[run] += (place.EndsWith(method, StringComparison.Ordinal) ? 10.0 : 1) / takers.Length);
         }
 
         return points;

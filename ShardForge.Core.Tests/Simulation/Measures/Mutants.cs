@@ -18,7 +18,20 @@ internal static class Mutants
 
     /// <summary>Returns the names of some mutants, with their places. The kinds take turns, because fsyncs are few.</summary>
     /// <remarks>A mutant's rank depends only on its name and the seed, so a change of the library keeps most of a draw.</remarks>
-    public static Dictionary<string, string> Draw(int count, long seed)
+    public static Dictionary<string, string> Draw(int count, long seed) => FindAll()
+        .OrderBy(each => XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(each.Name), seed))
+        .GroupBy(static each => each.Kind, StringComparer.Ordinal).SelectMany(static kind => kind.Index())
+        .OrderBy(static each => each.Index).Take(count)
+        .ToDictionary(static each => each.Item.Name, static each => each.Item.Place, StringComparer.Ordinal);
+
+    /// <summary>Returns some bugs, and for those that are mutants their places.</summary>
+    public static Dictionary<string, string> Locate(IEnumerable<string> bugs)
+    {
+        Dictionary<string, string> places = FindAll().ToDictionary(static each => each.Name, static each => each.Place);
+        return bugs.ToDictionary(static bug => bug, bug => places.GetValueOrDefault(bug, ""));
+    }
+
+    private static IEnumerable<(string Kind, string Name, string Place)> FindAll()
     {
         List<(string Kind, string Name, string Place)> all = [];
         using DefaultAssemblyResolver resolver = new();
@@ -30,10 +43,6 @@ internal static class Mutants
                 .Select(static each => (each.Kind, each.Name, $"{each.Statement.File}:{each.Statement.Start.Line}")));
         }
 
-        return all.DistinctBy(static each => each.Name, StringComparer.Ordinal)
-            .OrderBy(each => XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(each.Name), seed))
-            .GroupBy(static each => each.Kind, StringComparer.Ordinal).SelectMany(static kind => kind.Index())
-            .OrderBy(static each => each.Index).Take(count)
-            .ToDictionary(static each => each.Item.Name, static each => each.Item.Place, StringComparer.Ordinal);
+        return all.DistinctBy(static each => each.Name, StringComparer.Ordinal);
     }
 }

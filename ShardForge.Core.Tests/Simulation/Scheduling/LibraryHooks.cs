@@ -7,6 +7,7 @@ using ShardForge.Node.Monitoring;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Storage.Lsm;
 using ShardForge.Storage.Lsm.Cold;
+using ShardForge.Testing;
 
 namespace ShardForge.Tests.Simulation;
 
@@ -94,14 +95,26 @@ internal static class LibraryHooks
     [Hook(typeof(WarmUp), "get_" + nameof(WarmUp.OfProcess))]
     public static WarmUp WarmUpOfProcess() => Scheduler.Current.Process.WarmUp;
 
+    [Hook(typeof(LongWork), "get_" + nameof(LongWork.OfProcess))]
+    public static LongWork LongWorkOfProcess() => Scheduler.Current.Process.LongWork;
+
     [Hook(typeof(InMemoryContent), nameof(InMemoryContent.Write), Kind = HookKind.Observes)]
     public static void WriteFile(object content, string path, ReadOnlySpan<byte> bytes, long offset) =>
         Scheduler.Record(path, offset, bytes);
 
-    // The library would only stop a replica, and might recover before anybody notices.
+    [Hook(typeof(NameJournal), nameof(NameJournal.Flush), Kind = HookKind.Observes)]
+    public static void SyncNames(NameJournal journal, string directory) => Probes.NoteFsync(Unsynced.IsPending(journal, directory));
+
+    [Hook(typeof(FaultyContent), nameof(FaultyContent.Flush), Kind = HookKind.Observes)]
+    public static void SyncBytes(FaultyContent content) => Probes.NoteFsync(hasEffect: true);
+
+    // The library would only stop a replica, and might recover before anybody notices. Some tests expect the exception.
     [Hook(typeof(Invariant), "Fail", Kind = HookKind.Observes)]
-    public static void FailInvariant(string condition, string file, int line) =>
-        Report.Fail($"An invariant does not hold on {Scheduler.Current.Process.Name}: {condition} ({Path.GetFileName(file)}:{line}).");
+    public static void FailInvariant(string condition, string file, int line)
+    {
+        if (!SuiteRun.IsRunning)
+            Report.Fail($"An invariant does not hold on {Scheduler.Current.Process.Name}: {condition} ({Path.GetFileName(file)}:{line}).");
+    }
 
     // The library would stop the nodes of all simulated processes.
     [Hook(typeof(LastResort), nameof(LastResort.StopNodes))]

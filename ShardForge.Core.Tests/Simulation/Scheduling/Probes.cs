@@ -19,14 +19,15 @@ internal static class Probes
     /// <summary>The start of the names of sites that only tell whether a run has reached the code of a known bug.</summary>
     public const string BugPrefix = "bug ";
 
-    private const int SitesPerAssembly = 8_192, PassesPerEventMax = 20_000_000, RareBelow = 8;
+    private const int SitesPerAssembly = 8_192, PassesPerEventMax = 20_000_000, PassesPerSlice = 5_000, RareBelow = 8;
 
     private static readonly string[] s_assemblies =
         ["ShardForge.Core.Cluster", "ShardForge.Core.Sql.Foundation", "ShardForge.Core.Sql", "ShardForge.Core", "ShardForge.Core.Storage"];
 
     private static readonly long[] s_counts = new long[(s_assemblies.Length + 1) * SitesPerAssembly], s_acts = new long[s_counts.Length];
     private static readonly Action<int>?[] s_traps = new Action<int>?[s_counts.Length];
-    private static int s_initializers, s_passes;
+    private static readonly bool[] s_isFsync = new bool[s_counts.Length];
+    private static int s_initializers, s_passes, s_lastFsync;
     private static long s_event;        // the one whose passes are counted
 
     /// <summary>The assemblies of the library.</summary>
@@ -48,6 +49,9 @@ internal static class Probes
     public static Dictionary<string, int> BugSites { get; } = [];
 
     public static IEnumerable<int> Reached => Names.Keys.Concat(BugSites.Values).Where(static site => s_counts[site] > 0);
+
+    /// <summary>How often this run has passed any probe.</summary>
+    public static long Passes => Names.Keys.Sum(static site => s_counts[site]);
 
     /// <summary>The sites that this run has hardly passed so far, such as those of recovery and of the handling of errors.</summary>
     public static int[] Rare => [.. Names.Keys.Where(static site => s_counts[site] < RareBelow)];
@@ -74,6 +78,7 @@ internal static class Probes
             int site = FirstSiteOf(assembly)!.Value;
             foreach (string name in File.ReadLines(ListOf(folder, assembly)))
             {
+                s_isFsync[site] = name.StartsWith(BugPrefix + "fsync-", StringComparison.Ordinal);
                 if (name.StartsWith(BugPrefix, StringComparison.Ordinal))
                     BugSites[name[BugPrefix.Length..]] = site++;
                 else
@@ -104,6 +109,8 @@ internal static class Probes
         (s_event, s_passes) = (Scheduler.EventCount, s_event == Scheduler.EventCount ? s_passes + 1 : 0);
         if (s_passes == PassesPerEventMax)
             Report.Fail($"A thread of {Scheduler.Current.Process.Name} spins without ever waiting.\n{Environment.StackTrace}");
+        if (s_passes == PassesPerSlice)
+            SuiteRun.EndTimeSlice();
         if (site is InitializerBegins or InitializerEnds)
             s_initializers += site == InitializerBegins ? 1 : -1;
         else if (s_traps[site] is { } trap && RuntimeInternals.IsSimulated && !IsInitializing)
@@ -113,8 +120,18 @@ internal static class Probes
     public static bool Mutates(bool acts, int site)
     {
         s_counts[site]++;
-        s_acts[site] += acts ? 1 : 0;
+        if (s_isFsync[site])
+            s_lastFsync = site;
+        else
+            s_acts[site] += acts ? 1 : 0;
         return acts && site == Mutant;
+    }
+
+    /// <summary>Notes an fsync. A mutant that drops it would act only if it makes something durable.</summary>
+    public static void NoteFsync(bool hasEffect)
+    {
+        s_acts[s_lastFsync] += hasEffect ? 1 : 0;
+        s_lastFsync = 0;
     }
 
     /// <summary>Makes every thread that passes one of the sites call an action, until the result is disposed.</summary>

@@ -200,6 +200,7 @@ internal static class Scheduler
 
     private static SimulatedThread PickThread()
     {
+        SuiteSockets.Poll();
         while (true)
         {
             // The queue is never empty, because the director always has a timer.

@@ -122,6 +122,11 @@ public sealed class HistoryTests
             await cluster.ShakeHomeAsync(random);
             return true;
         }
+        catch (InvalidOperationException error) when (error.Message.Contains("cannot be reached", StringComparison.Ordinal))
+        {
+            // The link to a node that has just come back may not be open yet.
+            return false;
+        }
         catch (ShardForgeException error) when (error is OutcomeUnknownException || error.IsTransient)
         {
             return false;
