@@ -64,12 +64,13 @@ internal static class EngineMarker
                 "DataDirectory", $"{directory} is in use: another engine or process holds {lockPath}. Nothing was changed.");
         try
         {
-            if (!IsMarked(files, directory, engineName, formatVersion, firstFiles))
+            // A killed process may have left names without an fsync, such as the marker's, on which the engine is about to rely. In a new
+            // directory, the lock file is what shows, after a power failure, that the initial files are the engine's.
+            bool isMarked = IsMarked(files, directory, engineName, formatVersion, firstFiles);
+            if (isMarked || firstFiles.Count > 0)
+                files.FlushDirectory(directory);
+            if (!isMarked)
             {
-                // The lock file is what shows, after a power failure, that the initial files are the engine's.
-                if (firstFiles.Count > 0)
-                    files.FlushDirectory(directory);
-
                 // A directory that has lost its marker looks like one whose creation was interrupted just before that.
                 bool hasData = firstFiles is [var data, ..] && HasData(files, Path.Combine(directory, data));
                 foreach (string name in firstFiles.Skip(hasData ? 1 : 0))

@@ -156,10 +156,6 @@ internal sealed class LsmRecovery(LsmEnvironment environment, LsmContents conten
     private void RemoveUnnamed(List<(string Path, LsmFileKind Kind, ulong Number)> found)
     {
         VersionSet versions = contents.Versions;
-
-        // A process that was killed while it switched manifests may not have made the new CURRENT durable.
-        if (found.Exists(file => file.Kind == LsmFileKind.Manifest && file.Number != versions.ManifestNumber))
-            outputs.SyncDirectory();
         HashSet<ulong> tables = [.. versions.Current.Levels.SelectMany(level => level).Select(table => table.Number)];
         foreach ((string path, LsmFileKind kind, ulong number) in found)
         {

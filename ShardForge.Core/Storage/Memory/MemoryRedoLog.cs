@@ -105,7 +105,6 @@ internal sealed class MemoryRedoLog : IDisposable
             // the next record will promise. Rewrite the bytes first, because a failed fsync leaves its pages marked clean.
             file.Write(log.AsSpan(0, end), 0);
             file.Flush();
-            files.FlushDirectory(directory);        // the log's creator may have crashed before this step
             return new MemoryRedoLog(file, headerCrc, end, lastSequence);
         }
         catch
