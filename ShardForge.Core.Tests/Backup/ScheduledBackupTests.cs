@@ -194,6 +194,9 @@ public sealed class ScheduledBackupTests
         await TestData.UntilAsync(() => node.GetStatus().ClockOffset < TimeSpan.FromDays(-1), SqlCalls.Limit, "the offset is measured");
         Assert.That((await node.Admin.GetBackupsAsync()).Problems, Is.Empty);
         Assert.That(node.GetStatus().Holds, Is.Not.Empty);
+        await node.Admin.BackupNowAsync();
+        BackupOverview both = await UntilAsync(node, static overview => overview is { Backups.Count: 2 }, "a second backup");
+        Assert.That(both.Backups.Select(static each => each.Name), Has.One.Contains("-incr-"));
     }
 
     private static Task<ShardForgeCluster> OpenAsync(IObjectStore store) => ShardForgeCluster.OpenAsync(new ShardForgeConfig

@@ -217,7 +217,7 @@ internal sealed partial class BackupScheduler(
             {
                 Chain = current.Chain,
                 Encryption = store.Encryption,
-                Full = isFull || current.NeedsFull(record, Now),
+                Full = isFull || current.NeedsFull(record, clusterTime()),
                 MayTakeOver = isFull,
             };
             made = await new BackupJob(client, store.Objects, options, source()).RunAsync(limit.Token).ConfigureAwait(false);
