@@ -42,6 +42,8 @@ internal static class DiskSetup
             }
 
             locks.ForEach(static taken => taken.Keep());
+            foreach (Disk disk in plan.Disks.Where(static disk => disk.Missing is null))
+                MakeNamesDurable(files, disk, hasLog: disk == plan.LogDisk);
             identity ??= await CreateNodeAsync(config, files, plan.Disks[0], logOptions).ConfigureAwait(false);
             Arrange(plan, files, identity, logger);
             return plan;
@@ -78,6 +80,19 @@ internal static class DiskSetup
         return identity;
     }
 
+    // Each step relies on the names of the steps before it, and an earlier run may have been killed just before their fsync.
+    private static void MakeNamesDurable(IFileSystem files, Disk disk, bool hasLog)
+    {
+        try
+        {
+            files.FlushDirectory(disk.Path);
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException && !hasLog && !disk.IsHome)
+        {
+            disk.Failure = error.Message;
+        }
+    }
+
     private static void Arrange(DiskPlan plan, IFileSystem files, NodeIdentity identity, ILogger logger)
     {
         (Disk home, Disk from, Disk to) = (plan.Disks[0], plan.StoredLogDisk, plan.LogDisk);
@@ -105,7 +120,7 @@ internal static class DiskSetup
         }
 
         foreach (Disk disk in plan.Disks.Where(static disk => disk.Missing is null))
-            Tidy(files, disk, hasLog: disk == to, home);
+            Tidy(files, disk, hasLog: disk == to);
     }
 
     private static void CopyLog(IFileSystem files, string from, string to)
@@ -125,14 +140,12 @@ internal static class DiskSetup
         }
     }
 
-    private static void Tidy(IFileSystem files, Disk disk, bool hasLog, Disk home)
+    private static void Tidy(IFileSystem files, Disk disk, bool hasLog)
     {
         try
         {
             if (!hasLog && files.DirectoryExists(disk.LogDirectory))
             {
-                // An earlier run may have ended before the map that names the new log was durable.
-                files.FlushDirectory(home.Path);
                 NodeFiles.DeleteLog(files, disk.LogDirectory);
                 files.FlushDirectory(disk.Path);
             }

@@ -68,6 +68,9 @@ internal static class RemovedDirectory
             if (!files.FileExists(marker))
                 return;
             using DirectoryLock held = DirectoryLock.Take(files, home, nameof(config.DataDirectory));
+
+            // The process that wrote the marker may have been killed before its fsync.
+            files.FlushDirectory(home);
             NodeIdentity? identity = NodeIdentity.Read(files, home);
             if (MetadataFile.TryLoad(files, marker, Magic) is { } removed && (identity is null || identity.InstanceId == new Guid(removed)))
             {
