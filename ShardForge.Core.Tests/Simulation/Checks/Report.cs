@@ -7,6 +7,8 @@ namespace ShardForge.Tests.Simulation;
 /// <remarks>Lines of the output that begin with <c>#</c> are figures for <see cref="RunResult"/>.</remarks>
 internal static class Report
 {
+    public const string Endless = "The run has not ended after";
+
     private const int StepsShown = 25, DetailsShown = 12, HistoryShown = 30, LineLengthMax = 400;
 
     /// <summary>An ordinary run has a few hundred thousand events.</summary>
@@ -132,9 +134,9 @@ internal static class Report
                 seen = (s_options, Scheduler.EventCount, Stopwatch.GetTimestamp(), Environment.CpuUsage.TotalTime);
             TimeSpan limit = s_options is { IsTest: true } ? s_testCpuLimit : s_bugCpuLimit;
             if (s_options is { Bug.Length: > 0 } or { IsTest: true } && Environment.CpuUsage.TotalTime - s_cpu > limit)
-                Abort($"The run has not ended after {limit.TotalSeconds} CPU seconds.");
+                Abort($"{Endless} {limit.TotalSeconds} CPU seconds.");
             if (seen.Events > EventsMax)
-                Abort($"The run has not ended after {EventsMax:N0} events.");
+                Abort($"{Endless} {EventsMax:N0} events.");
             if (Stopwatch.GetElapsedTime(seen.At) > s_batonLimit || Environment.CpuUsage.TotalTime - seen.Cpu > s_eventCpuLimit)
             {
                 Abort($"The thread {Scheduler.Current.Real?.Name ?? "of the pool"} of {Scheduler.Current.Process.Name} has kept the baton "

@@ -11,6 +11,9 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin,
 {
     private const int LengthMax = 200, VariationsMax = 9, ControlsMin = 4;
 
+    // The cheapest run that has passed, once bugs are hunted.
+    private RunResult? _control;
+
     /// <summary>Runs seeds until they or the CPU time are used up, and sums up what they have reached.</summary>
     /// <param name="runs">The seeds.</param>
     /// <param name="cpuSecondsMax">The CPU time after which no further seed begins.</param>
@@ -30,16 +33,16 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin,
         RunResult[] results = RunAll(runs, cpuSecondsMax), passed = Array.FindAll(results, static each => each.Problem is null);
         bool areSound = Conclude(results, repeats);
         Prey[] all = [.. bugs.Select(bug => new Prey(bug.Key, bug.Value, passed))];
-        RunResult? cheapest = passed.MinBy(static each => (each.Options.IsTest, each.Number("events")));
+        _control = passed.MinBy(static each => (each.Options.IsTest, each.Number("events")));
         Console.WriteLine("\n| bug | place | seed | CPU seconds | what failed |\n|---|---|---|---|---|");
         ForEach(all, (worker, bug) =>
         {
             foreach (RunOptions without in bug.ChooseRuns().TakeWhile(_ => bug is { IsSuspect: true, IsFound: false }
                 && bug.CpuSeconds < bugSecondsMax))
             {
-                RunResult result = RunBug(worker, without with { Bug = bug.Name }, cheapest!);
+                RunResult result = Run(worker, without with { Bug = bug.Name });
                 bug.Note(result);
-                if (result.Problem is null || !IsCause(worker, result.Options, cheapest!))
+                if (result.Problem is null || !IsCause(worker, result.Options))
                     continue;
                 (string run, bug.IsFound) = ($"{without.Seed}/{without.Variation} {without.Test}".TrimEnd(), true);
                 string problem = string.Concat(result.Problem.Split('\n')[0].Take(LengthMax));
@@ -144,25 +147,35 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin,
                 Costs.FindExcess(RunOnce(options with { Variation = options.Variation + step })) is not null)
             ? result with { Problem = excess } : result;
 
-        RunResult RunOnce(RunOptions given) => journal?.Run(worker, given) ?? worker.Run(given);
+        RunResult RunOnce(RunOptions given) =>
+            journal?.Run(given, () => RunInSoundProcess(worker, given)) ?? RunInSoundProcess(worker, given);
     }
 
-    // A bug can leave the library's statics or its native memory corrupt, for which the next run must not get the credit.
-    private RunResult RunBug(Worker worker, RunOptions options, RunResult control)
+    // A bug can leave the library's statics or its native memory corrupt, for which the next one must not get the credit. So a failure
+    // counts only in a process that is still sound, or if it comes again in a new one.
+    private RunResult RunInSoundProcess(Worker worker, RunOptions options)
     {
-        RunResult result = Run(worker, options);
-        if (result.Problem is not null && worker.HasJustRun(result) && worker.Run(control.Options).Hash != control.Hash)
+        RunResult result = worker.Run(options);
+        if (result.Problem is null || _control is null || result.Problem.StartsWith(Report.Endless, StringComparison.Ordinal)
+            || (worker.HasJustRun(result) && worker.Run(_control.Options).Hash == _control.Hash))
+        {
+            return result;
+        }
+
+        worker.Dispose();
+        result = worker.Run(options);
+        if (result.Problem is not null)
             worker.Dispose();
         return result;
     }
 
     // The run must pass without the bug. But any change of the code changes the order of threads, on which a test may depend by itself. So
     // a test must fail a second time, and pass a few times without the bug.
-    private bool IsCause(Worker worker, RunOptions failed, RunResult control)
+    private bool IsCause(Worker worker, RunOptions failed)
     {
         RunOptions[] runs = [.. Enumerable.Range(0, failed.IsTest ? VariationsMax : 1)
             .Select(step => failed with { Variation = failed.Variation + step })];
-        int again = failed.IsTest ? Array.FindIndex(runs, 1, each => RunBug(worker, each, control).Problem is not null) : 0;
+        int again = failed.IsTest ? Array.FindIndex(runs, 1, each => Run(worker, each).Problem is not null) : 0;
         RunResult? unsound = runs.Take(again < 0 ? 0 : Math.Max(again + 1, ControlsMin)).Select(each => Run(worker, each with { Bug = "" }))
             .FirstOrDefault(static each => each.Problem is not null);
         if (unsound is not null)

@@ -23,9 +23,9 @@ internal sealed class Journal
         }
     }
 
-    public RunResult Run(Worker worker, RunOptions options) => _results.GetOrAdd(options, _ =>
+    public RunResult Run(RunOptions options, Func<RunResult> run) => _results.GetOrAdd(options, _ =>
     {
-        RunResult result = worker.Run(options);
+        RunResult result = run();
         lock (_writing)
             File.AppendAllText(_file, $"\n{JsonSerializer.Serialize(result)}$");
         return result;

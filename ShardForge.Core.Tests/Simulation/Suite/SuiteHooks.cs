@@ -12,7 +12,10 @@ internal static class SuiteHooks
 
     /// <summary>Empties this process's temporary folder when the result is disposed, because a test that fails leaves its files.</summary>
     public static IDisposable UseTemporaryFolder() => new Undo(static () =>
-        Array.ForEach(Directory.GetDirectories(Path.GetTempPath()), static each => Directory.Delete(each, recursive: true)));
+    {
+        Array.ForEach(Directory.GetDirectories(Path.GetTempPath()), static each => Directory.Delete(each, recursive: true));
+        Array.ForEach(Directory.GetFiles(Path.GetTempPath()), File.Delete);
+    });
 
     [Hook("ShardForge.Common.PhysicalFileSystem/Native", "Flush", "ShardForge.Core.Storage")]
     public static void TakeTimeOfFsync(SafeFileHandle file, string path)
