@@ -14,6 +14,33 @@ public sealed class ResumeTests
 {
     private static readonly BackupOptions s_small = new() { Chain = "c", TableBytesMax = 4_000 };
 
+    // A node that pauses for longer than its lease finds that another one has resumed its backup.
+    [Test]
+    public async Task A_backup_that_another_call_has_finished_meanwhile_stays_and_a_new_one_is_made()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await db.PutAsync("key", "value");
+        (string Name, byte[] Bytes)? other = null;
+        store.Writing = (name, bytes) =>
+        {
+            if (other is null && name.EndsWith("/manifest.json", StringComparison.Ordinal))
+            {
+                BackupManifest own = CheckedJson.Read(name, bytes, CatalogJson.Default.BackupManifest);
+                other = (name, store.Objects[name] =
+                    CheckedJson.Write(own with { Timestamp = own.Timestamp + 1 }, CatalogJson.Default.BackupManifest));
+            }
+
+            return Task.FromResult(bytes);
+        };
+
+        BackupInfo made = await db.BackupAsync(store, s_small);
+
+        Assert.That(store.Objects[other!.Value.Name], Is.EqualTo(other.Value.Bytes));
+        Assert.That(other.Value.Name, Does.Not.Contain(made.Name));
+        await CheckAsync(store, null, new(StringComparer.Ordinal) { ["key"] = "value" });
+    }
+
     [Category("Slow")]
     [TestCase(false)]
     [TestCase(true)]

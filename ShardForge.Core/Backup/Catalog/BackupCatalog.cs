@@ -202,6 +202,7 @@ internal sealed partial class BackupCatalog(IObjectStore store)
 
     /// <summary>Completes a backup by writing its manifest and marker, after checking that its objects exist.</summary>
     /// <exception cref="IOException">An object is missing or has the wrong length, or the store failed.</exception>
+    /// <exception cref="ObjectTakenException">Another call has finished this backup.</exception>
     public async Task AddAsync(BackupManifest manifest, CancellationToken cancellationToken)
     {
         string folder = PathOf(manifest.Chain, manifest.Name, "");
@@ -298,10 +299,14 @@ internal sealed partial class BackupCatalog(IObjectStore store)
             using MemoryStream stream = new(content, writable: false);
             await store.PutAsync(path, stream, onlyIfAbsent: true, cancellationToken).ConfigureAwait(false);
         }
-        catch (IOException)
+        catch (IOException error)
         {
-            if (await HasAsync(path, content, cancellationToken).ConfigureAwait(false))
+            if (await TryReadAsync(path, cancellationToken).ConfigureAwait(false) is not { } found)
+                throw;
+            if (found.AsSpan().SequenceEqual(content))
                 return;
+            if (!content.AsSpan().StartsWith(found))
+                throw new ObjectTakenException(path, error);
 
             // If a store is not atomic after all, a partial object would look like permanent corruption, so try to delete it.
             await TryAsync(() => store.DeleteAsync(path, cancellationToken)).ConfigureAwait(false);
@@ -309,15 +314,15 @@ internal sealed partial class BackupCatalog(IObjectStore store)
         }
     }
 
-    private async Task<bool> HasAsync(string path, byte[] content, CancellationToken cancellationToken)
+    private async Task<byte[]?> TryReadAsync(string path, CancellationToken cancellationToken)
     {
         try
         {
-            return (await ReadWholeAsync(path, cancellationToken).ConfigureAwait(false)).AsSpan().SequenceEqual(content);
+            return await ReadWholeAsync(path, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception error) when (error is IOException or CorruptionException)
         {
-            return false;
+            return null;
         }
     }
 

@@ -35,10 +35,21 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
     public async Task<BackupInfo> RunAsync(CancellationToken cancellationToken)
     {
         BackupCatalog.CheckChain(options.Chain);
-        return await client.Context.Tasks.RunCancellableAsync("backup", $"chain {options.Chain}", (job, token) =>
+        return await client.Context.Tasks.RunCancellableAsync("backup", $"chain {options.Chain}", async (job, token) =>
         {
             job.ShowProgress("keys", _progress.Read);
-            return HoldAndWriteAsync(token);
+            for (int failures = 0; ; failures++)
+            {
+                try
+                {
+                    return await HoldAndWriteAsync(token).ConfigureAwait(false);
+                }
+                catch (ObjectTakenException) when (failures < FailuresMax)
+                {
+                    // One of two calls has outlived its lease, and both have written the same backup. The other one was first, and may have
+                    // an earlier timestamp, so this one makes the next backup.
+                }
+            }
         }, cancellationToken).ConfigureAwait(false);
     }
 
