@@ -11,8 +11,7 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin,
 {
     private const int LengthMax = 200, VariationsMax = 9, ControlsMin = 4;
 
-    // The cheapest run that has passed, once bugs are hunted.
-    private RunResult? _control;
+    private bool _isHunting;
 
     /// <summary>Runs seeds until they or the CPU time are used up, and sums up what they have reached.</summary>
     /// <param name="runs">The seeds.</param>
@@ -33,7 +32,7 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin,
         RunResult[] results = RunAll(runs, cpuSecondsMax), passed = Array.FindAll(results, static each => each.Problem is null);
         bool areSound = Conclude(results, repeats);
         Prey[] all = [.. bugs.Select(bug => new Prey(bug.Key, bug.Value, passed))];
-        _control = passed.MinBy(static each => (each.Options.IsTest, each.Number("events")));
+        _isHunting = true;
         Console.WriteLine("\n| bug | place | seed | CPU seconds | what failed |\n|---|---|---|---|---|");
         ForEach(all, (worker, bug) =>
         {
@@ -152,12 +151,12 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin,
     }
 
     // A bug can leave the library's statics or its native memory corrupt, for which the next one must not get the credit. So a failure
-    // counts only in a process that is still sound, or if it comes again in a new one.
+    // counts only if that process passes the same run without the bug, or if it comes again in a new one.
     private RunResult RunInSoundProcess(Worker worker, RunOptions options)
     {
         RunResult result = worker.Run(options);
-        if (result.Problem is null || _control is null || result.Problem.StartsWith(Report.Endless, StringComparison.Ordinal)
-            || (worker.HasJustRun(result) && worker.Run(_control.Options).Hash == _control.Hash))
+        if (result.Problem is null || !_isHunting || result.Problem.StartsWith(Report.Endless, StringComparison.Ordinal)
+            || (worker.HasJustRun(result) && worker.Run(options with { Bug = "" }).Problem is null))
         {
             return result;
         }

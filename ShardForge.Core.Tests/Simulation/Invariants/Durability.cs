@@ -21,7 +21,7 @@ internal sealed class Durability
     private const string IncomingObjects = "/.incoming/";
 
     // A node does without these, or makes them again.
-    private static readonly string[] s_volatileNames = ["peer-runs", DiskReserve.FileName];
+    private static readonly string[] s_volatileNames = ["peer-runs", "end", CurrentFile.ClosedName, DiskReserve.FileName];
     private static readonly Dictionary<IFileSystem, Durability> s_volumes = [];
     private static readonly Dictionary<FaultyContent, SimulatedProcess> s_lastWriters = [];
 

@@ -50,9 +50,13 @@ internal sealed class RandomSchema
         string[] constraints =
         [
             $"foreign key (parent) references sorts on delete {_dice.Pick("cascade", "set null", "no action")} on update cascade{deferred}",
-            "check (a + b < 14)", $"unique (name, a, b, {_key})",
+            "check (a + b < 14)", $"unique (name, a, b, {_key})", $"foreign key (total) references totals{deferred}",
             .. _partitioning.Length > 0 ? []
-                : new[] { $"unique (name, a, b){deferred}", $"exclude using gist (total with =, span with &&){deferred}" },
+                : new[]
+                {
+                    $"unique (name, a, b){deferred}", $"exclude using gist (total with =, span with &&){deferred}",
+                    $"unique (total, price){deferred}", $"exclude using btree (note with =, kind with =){deferred}",
+                },
         ];
         yield return "create extension pg_trgm; create extension btree_gin; create extension btree_gist; create extension citext";
         yield return "create extension if not exists hstore";
@@ -60,6 +64,7 @@ internal sealed class RandomSchema
             yield return "create collation loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false)";
         yield return $"{RandomTypes.Definitions}; create table odds (odd {_odd.Name} primary key, n int)";
         yield return "create table sorts (id int primary key); insert into sorts select generate_series(0, 7)";
+        yield return "create table totals (id bigint primary key); insert into totals select generate_series(0, 11)";
         yield return $"""
             create table things (
                 id int, kind int, a int, b bigint, parent int, name {name}, note text, price numeric, tags int[], doc jsonb, span int4range,
@@ -67,7 +72,7 @@ internal sealed class RandomSchema
                 pairs hstore generated always as (hstore('k' || kind, a::text)) stored,
                 level numrange generated always as (numrange(a - 4.5, b + 2)) stored,
                 words tsvector generated always as (to_tsvector('simple', note)) stored,
-                {string.Join(", ", _dice.Some(constraints, _dice.Below(4)).Prepend($"primary key ({_key})"))})
+                {string.Join(", ", _dice.Some(constraints, _dice.Pick(0, 1, 2, 3, 5, 8)).Prepend($"primary key ({_key})"))})
             {(_partitioning.Length == 0 ? "" : $"partition by {_partitioning}")}
             """;
         foreach ((int i, string bound) in Bounds().Index())

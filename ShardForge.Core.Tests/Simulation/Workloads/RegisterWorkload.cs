@@ -81,7 +81,7 @@ internal sealed class RegisterWorkload : Workload
         }
     }
 
-    // The only writer of a key gives up slow writes, none of which may overwrite a later one (R114, R115).
+    // The only writer of a key gives up slow puts and batches, none of which may overwrite a later one (R114, R115).
     private async Task OverwriteAsync(Client client)
     {
         Register register = Use(client.Name);
@@ -90,8 +90,13 @@ internal sealed class RegisterWorkload : Workload
         {
             (int number, long start) = (++_lastValue, _history.Now());
             _unfinished[number] = () => _history.Put(register.Key, $"{number}", start, isKnown: false);
-            outcome = await client.CallAsync($"sets {register.Key} to {number}", CallKind.Writes | CallKind.Bounded | CallKind.Impatient,
-                async token => await client.Db.PutAsync(register.Key, $"{number}", token));
+            WriteBatch batch = new();
+            string[] keys = client.Dice.Some([register.Key, $"{client.Dice.Pick('q', 's')}/{register.Key}"], 2);
+            Array.ForEach(keys, key => batch.Put(key, $"{number}"));
+            bool isAlone = !client.Dice.OneIn(3);
+            outcome = await client.CallAsync($"sets {(isAlone ? register.Key : string.Join(' ', keys))} to {number}",
+                CallKind.Writes | CallKind.Bounded | CallKind.Impatient | (isAlone ? CallKind.Reads : CallKind.MayConflict),
+                async token => await (isAlone ? client.Db.PutAsync(register.Key, $"{number}", token) : client.Db.WriteAsync(batch, token)));
             _unfinished.Remove(number);
             if (outcome == Outcome.Done)
                 _history.Put(register.Key, $"{number}", start, isKnown: true);

@@ -11,7 +11,7 @@ internal sealed class Valuables(Dice dice, bool mayEncrypt = true)
 {
     public const string Chain = "simulation";
 
-    private const int Tokens = 6, Rows = 20;
+    private const int Tokens = 6, Rows = 20, Heirlooms = 40;
     private const string Prefix = "token/";
 
     private readonly int _paddingBytes = dice.Pick(0, 300, 3_000);
@@ -39,6 +39,12 @@ internal sealed class Valuables(Dice dice, bool mayEncrypt = true)
     {
         for (int token = 0; token < Tokens; token++)
             await db.PutAsync($"{Prefix}{token}/0", "0");
+
+        // Each of these keys is a prefix of the next.
+        WriteBatch heirlooms = new();
+        for (int length = 0; length < Heirlooms; length++)
+            heirlooms.Put($"{Prefix}~{new string('\0', length)}", new string('x', _paddingBytes));
+        await db.WriteAsync(heirlooms);
         await sql.QueryAsync($"""
             create table if not exists vault (id serial primary key, gold int check (gold is not null), note text default 'none');
             create index if not exists by_gold on vault (gold);
@@ -78,8 +84,8 @@ internal sealed class Valuables(Dice dice, bool mayEncrypt = true)
 
         Dictionary<string, ulong> found = await restored.ScanAsync(KeyRange.Prefix(Prefix))
             .ToDictionaryAsync(static each => Convert.ToHexString(each.Key), static each => KeyModel.HashOf(each.Value));
-        if (found.Count != Tokens)
-            Report.Fail($"A restore of {at} has {found.Count} keys for {Tokens} tokens.");
+        if (found.Count != Tokens + Heirlooms)
+            Report.Fail($"A restore of {at} has {found.Count} keys, and not {Tokens + Heirlooms}.");
 
         // The model does not have the version of a commit whose lock is still there.
         foreach (KeyModel key in Keys.Where(static key => key.Holder is null))

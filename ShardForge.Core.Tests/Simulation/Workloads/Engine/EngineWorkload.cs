@@ -113,7 +113,9 @@ internal sealed class EngineWorkload(Dice dice) : Workload
                 Report.Fail($"After a crash, the engine's files count as corrupt: {string.Join(' ', found.Damage)}");
             }
 
+            _setup.Disk.Durability.Inherit();
             IStorageEngine engine = await _setup.OpenAsync(EngineSetup.Directory);
+            _setup.Disk.Durability.RequireInheritance();
 
             // The next record of a redo log promises all earlier ones, also those of a process that was killed.
             if (!_setup.IsLsm && _setup.HasLog)
