@@ -62,16 +62,20 @@ public sealed class KillBeforePowerCutTests
             (int left, string? unsynced) = (kills, null);
             files.FailWhen(next => next.Kind == FileOperationKind.FlushDirectory && disks.Contains(next.Path) && left-- == 0
                 && (unsynced = next.Path) is not null, FileFault.PowerOff);
-            await OpenAndStopAsync(config).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await StartAndStopAsync().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (unsynced is null)
                 break;
             files.EndProcess();
 
             FileOperation? first = null;
-            files.BeforeOperation = next => first ??=
-                next.Kind == FileOperationKind.Rename || (next.Kind, next.Path) == (FileOperationKind.FlushDirectory, unsynced) ? next : null;
+            files.BeforeOperation = next => first ??= next.Kind == FileOperationKind.Rename
+                || (next.Kind, next.Path) == (FileOperationKind.FlushDirectory, unsynced) ? next : null;
             await OpenAndStopAsync(config);
             Assert.That(first?.Kind, Is.EqualTo(FileOperationKind.FlushDirectory), $"{first}, after a kill before an fsync of {unsynced}");
+
+            // A node that has lost its disk by then would never be ready.
+            async Task StartAndStopAsync() =>
+                await (await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, CancellationToken.None)).DisposeAsync();
 
             async Task OpenAndStopAsync(ShardForgeConfig given) =>
                 await (await ShardForgeCluster.OpenAsync(given, environment, CancellationToken.None)).DisposeAsync();
@@ -97,7 +101,8 @@ public sealed class KillBeforePowerCutTests
             files.EndProcess();
 
             // The other disks are wiped by then.
-            files.FailWhen(static next => next.Kind == FileOperationKind.Delete && Path.GetFileName(next.Path) == "node", FileFault.PowerOff);
+            files.FailWhen(
+                static next => next.Kind == FileOperationKind.Delete && Path.GetFileName(next.Path) == "node", FileFault.PowerOff);
             Assert.Throws<ConfigurationException>(() => RemovedDirectory.Empty(listed, environment));
             files.PowerCut(seed);
 

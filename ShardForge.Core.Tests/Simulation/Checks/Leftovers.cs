@@ -66,8 +66,10 @@ internal static class Leftovers
         [
             .. files.ListDirectories(disk.TemporaryDirectory),
             .. files.ListFiles(disk.TemporaryDirectory).Where(path => node.Cold is null || Path.GetFileName(path) != "cold-cache"),
-            .. files.ListFiles(disk.LogDirectory).Where(path => disk != node.Disks.LogDisk || path.EndsWith(".new", StringComparison.Ordinal))
-                .Where(static path => Path.GetFileName(path) != "end.new"),     // the next clean stop replaces that one
+
+            // The next clean stop replaces a half-written end file.
+            .. files.ListFiles(disk.LogDirectory).Where(path => disk != node.Disks.LogDisk
+                || (Path.GetExtension(path) == ".new" && Path.GetFileName(path) != "end.new")),
             .. files.ListFiles(disk.LogDirectory).Where(static path => Path.GetExtension(path) == ".free").Skip(4),
             .. files.ListDirectories(disk.ShardsDirectory).SelectMany(folder => OfReplica(folder, files.ListDirectories(folder))),
         ];

@@ -10,15 +10,15 @@ internal static class LooseWork
     private static readonly TimeSpan s_patience = TimeSpan.FromSeconds(5);
     private static readonly List<(object Holder, Task Task, SimulatedProcess Process, TimeSpan At)> s_failed = [];
 
+    // No stop waits for these, which only unwind: a read that waits for its replica to catch up, a request for a vote, and a heartbeat.
+    private static readonly string[] s_unwinding = [".AppliedWaiters.", "Vote", ".HearAsync", ".OnHeartbeatAsync"];
+
     // The application may still call a node that has stopped. That gets neither as far as Raft nor to the round of a periodic job.
-    // A read that was waiting for its replica to catch up may still run out of time. DotNext cancels its requests for votes, but does
-    // not wait for them to unwind.
     private static readonly int[] s_innerSites =
     [
         .. from site in Probes.Names
            where site.Value.EndsWith(site.Value.StartsWith("Consensus.", StringComparison.Ordinal) ? "Async" : ".RunRoundAsync",
-               StringComparison.Ordinal) && !site.Value.Contains(".AppliedWaiters.", StringComparison.Ordinal)
-               && !site.Value.Contains("Vote", StringComparison.Ordinal)
+               StringComparison.Ordinal) && !Array.Exists(s_unwinding, each => site.Value.Contains(each, StringComparison.Ordinal))
            select site.Key,
     ];
 
