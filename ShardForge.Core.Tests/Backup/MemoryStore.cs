@@ -18,6 +18,9 @@ internal sealed class MemoryStore : IObjectStore
     /// <summary>Called before an object is read. The hook may throw or wait.</summary>
     public Func<string, Task>? Reading { get; set; }
 
+    /// <summary>Called before objects are listed. The hook may throw or wait.</summary>
+    public Func<Task>? Listing { get; set; }
+
     /// <summary>The names of the objects, in the order in which they were written.</summary>
     public ConcurrentQueue<string> Puts { get; } = new();
 
@@ -51,6 +54,7 @@ internal sealed class MemoryStore : IObjectStore
         string prefix = "", [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
         await Task.Yield();
+        await (Listing?.Invoke() ?? Task.CompletedTask);
         foreach ((string name, byte[] bytes) in _objects.OrderBy(static it => it.Key, StringComparer.Ordinal).ToArray())
         {
             if (name.StartsWith(prefix, StringComparison.Ordinal))

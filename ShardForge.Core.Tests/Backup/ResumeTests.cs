@@ -14,6 +14,53 @@ public sealed class ResumeTests
 {
     private static readonly BackupOptions s_small = new() { Chain = "c", TableBytesMax = 4_000 };
 
+    [Test]
+    public async Task A_call_that_has_paused_since_its_timestamp_builds_on_nothing_later([Values] bool isOtherFinished)
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        SortedDictionary<string, string> expected = new(StringComparer.Ordinal);
+        for (int i = 0; i < 300; i++)
+            await db.PutAsync($"k{i:D4}", expected[$"k{i:D4}"] = Noise($"k{i}"));
+        TaskCompletionSource paused = new(), goesOn = new();
+        store.Listing = () => paused.TrySetResult() ? goesOn.Task : Task.CompletedTask;
+        Task<BackupInfo> first = db.BackupAsync(store, s_small);
+        await paused.Task;
+
+        await db.PutAsync("k0001", "later");
+        Timestamp later = (await db.GetFeedPositionAsync()).Timestamp;
+        int tables = 0;
+        store.Writing = (name, bytes) => !isOtherFinished && name.Contains("/tables/", StringComparison.Ordinal)
+            && Interlocked.Increment(ref tables) == 3 ? throw new IOException("The store is away.") : Task.FromResult(bytes);
+        Task other = db.BackupAsync(store, s_small);
+        await other.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Assert.That(other.IsCompletedSuccessfully, Is.EqualTo(isOtherFinished));
+        goesOn.SetResult();
+        BackupInfo made = await first;
+
+        Assert.That(made.IsFull, Is.EqualTo(!isOtherFinished));
+        Assert.That(made.Timestamp >= later, Is.EqualTo(isOtherFinished), "an increment is not older than its base");
+        if (isOtherFinished)
+            expected["k0001"] = "later";
+        await CheckAsync(store, null, expected);
+    }
+
+    [Test]
+    public async Task Increments_go_on_after_a_call_that_failed_once_its_manifest_was_written()
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await db.PutAsync("key", "value");
+        store.Writing = static (name, bytes) => name.Contains("/known/", StringComparison.Ordinal)
+            ? throw new IOException("The store is away.") : Task.FromResult(bytes);
+        Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, s_small));
+        store.Writing = null;
+
+        await db.BackupAsync(store, s_small);
+
+        Assert.That((await db.BackupAsync(store, s_small)).IsFull, Is.False);
+    }
+
     // A node that pauses for longer than its lease finds that another one has resumed its backup.
     [Test]
     public async Task A_backup_that_another_call_has_finished_meanwhile_stays_and_a_new_one_is_made()

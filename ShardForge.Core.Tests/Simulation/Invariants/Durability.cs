@@ -251,7 +251,8 @@ internal sealed class Durability
             Fail($"deletes {path}, although the deletion of {deleted} is not durable");
 
         // The old map would name a log that is gone.
-        if (Path.GetExtension(path) == ".seg" && Unsynced.HasChange($"{SimulatedDisk.DataDirectory}/disks") && !_copiers.ContainsKey(path))
+        const string Map = $"{SimulatedDisk.DataDirectory}/disks";
+        if (Path.GetExtension(path) == ".seg" && Visible.FileExists(Map) && Unsynced.HasChange(Map) && !_copiers.ContainsKey(path))
             Fail($"deletes {path}, although the map of the disks is not durable");
         bool isObject = path.StartsWith(SimulatedStore.Folder, StringComparison.Ordinal) && !IsIncoming(path);
         if (isObject || NameOf(path) == "node")

@@ -202,7 +202,7 @@ internal sealed partial class BackupCatalog(IObjectStore store)
 
     /// <summary>Completes a backup by writing its manifest and marker, after checking that its objects exist.</summary>
     /// <exception cref="IOException">An object is missing or has the wrong length, or the store failed.</exception>
-    /// <exception cref="ObjectTakenException">Another call has finished this backup.</exception>
+    /// <exception cref="OvertakenException">Another call has finished this backup.</exception>
     public async Task AddAsync(BackupManifest manifest, CancellationToken cancellationToken)
     {
         string folder = PathOf(manifest.Chain, manifest.Name, "");
@@ -290,8 +290,8 @@ internal sealed partial class BackupCatalog(IObjectStore store)
         await store.DeleteAsync($"{chain}/{PrunedFolder}/{name}", cancellationToken).ConfigureAwait(false);
     }
 
-    // Writes a new object. Names are random, so an existing object can only come from this same write: a request whose response was lost,
-    // and which the store or a proxy retried.
+    // Writes a new object. An existing one comes from this same write, whose response was lost and which the store or a proxy retried, or
+    // from a call that has resumed the same backup.
     private async Task PutOnceAsync(string path, byte[] content, CancellationToken cancellationToken)
     {
         try
@@ -306,7 +306,7 @@ internal sealed partial class BackupCatalog(IObjectStore store)
             if (found.AsSpan().SequenceEqual(content))
                 return;
             if (!content.AsSpan().StartsWith(found))
-                throw new ObjectTakenException(path, error);
+                throw new OvertakenException(path, error);
 
             // If a store is not atomic after all, a partial object would look like permanent corruption, so try to delete it.
             await TryAsync(() => store.DeleteAsync(path, cancellationToken)).ConfigureAwait(false);

@@ -70,7 +70,8 @@ internal sealed class BackupHold : IAsyncDisposable
         IsResumable = false;
 
         // Two stores may have chains with the same name, so a hold with this name may belong to the other store.
-        string name = (before is null ? null : Find(before)?.Name)
+        // The one of a call that failed after it had written its manifest is dropped below.
+        string name = (before is null || Find(before)?.Name is not { } known || known == UnfinishedName ? null : known)
             ?? (_holds.All.Any(hold => hold.Name == ChainName) ? $"{ChainName}/{made.Name.Split('-')[^1]}" : ChainName);
         await TryAsync(async () =>
         {

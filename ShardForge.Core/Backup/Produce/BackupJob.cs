@@ -44,10 +44,9 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
                 {
                     return await HoldAndWriteAsync(token).ConfigureAwait(false);
                 }
-                catch (ObjectTakenException) when (failures < FailuresMax)
+                catch (OvertakenException) when (failures < FailuresMax)
                 {
-                    // One of two calls has outlived its lease, and both have written the same backup. The other one was first, and may have
-                    // an earlier timestamp, so this one makes the next backup.
+                    // Another call has finished a later backup, or this very one after its lease ran out. So this one makes the next.
                 }
             }
         }, cancellationToken).ConfigureAwait(false);
@@ -73,6 +72,8 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         BackupStart start = new(state, options, source.Cluster, hold.IsKnown);
         await start.CheckAsync(cancellationToken).ConfigureAwait(false);
         BackupManifest? follows = await start.FindBaseAsync(cancellationToken).ConfigureAwait(false);
+        if (follows?.Timestamp > hold.At.Value)
+            throw new OvertakenException(follows.Name);
         _before = start.Newest;
 
         // Two concurrent calls make two backups, but only the one with the lease is resumable.
@@ -83,7 +84,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         {
             hold.IsResumable = lease.IsHeld;
             BackupDraft? unfinished = lease.IsHeld
-                ? await start.FindUnfinishedAsync(follows, cancellationToken).ConfigureAwait(false)
+                ? await start.FindUnfinishedAsync(follows, hold.At, cancellationToken).ConfigureAwait(false)
                 : null;
             if (unfinished is not null && await TryWriteAsync(unfinished, hold, cancellationToken).ConfigureAwait(false) is { } whole)
                 return whole;

@@ -64,8 +64,9 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
 
     /// <summary>
     /// Returns an interrupted backup that can be resumed, or null. An incremental one must have <paramref name="follows"/> as its base.
+    /// One that has read anything after <paramref name="at"/> lacks the versions that were current at that time.
     /// </summary>
-    public async Task<BackupDraft?> FindUnfinishedAsync(BackupManifest? follows, CancellationToken cancellationToken)
+    public async Task<BackupDraft?> FindUnfinishedAsync(BackupManifest? follows, Timestamp at, CancellationToken cancellationToken)
     {
         foreach (string name in Unfinished)
         {
@@ -75,6 +76,7 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
                 bool isWanted = soFar.IsFull || (!options.Full && soFar.Follows == follows?.Name);
                 if (isWanted && IsThere(soFar) && await OpenAsync(soFar, cancellationToken).ConfigureAwait(false) is { } opened
                     && opened.Details is { Covered: { } covered, Tables: { } tables } && opened.Details.Range == options.Range
+                    && !covered.Any(part => part.UpTo > at.Value)
                     && await state.FindCorruptionAsync([soFar], CheckedDraftBytesMax, cancellationToken).ConfigureAwait(false) is null)
                     return new BackupDraft(
                         name, soFar.IsFull ? null : follows, opened.Key,
