@@ -99,7 +99,8 @@ internal static class DeferredKeys
                 {
                     (byte[] rowKey, byte[] stored) =
                         (await snapshot.FindAsync([layout.RowKeyOf(key, value)], cancellationToken).ConfigureAwait(false))[0];
-                    throw DuplicateKey.OfNewIndex(table, index, table.Storage.Read(rowKey, stored), evaluation);
+                    throw DuplicateKey.OfNewIndex(table, index, await new LargeValueReader(snapshot, cancellationToken)
+                        .ReadAsync(table, rowKey, stored, layout.DependsOn).ConfigureAwait(false), evaluation);
                 }
             }
 
