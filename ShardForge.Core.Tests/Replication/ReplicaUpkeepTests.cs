@@ -70,9 +70,9 @@ internal sealed class ReplicaUpkeepTests
     }
 
     [Test]
-    public async Task R55_A_compaction_keeps_a_value_that_has_expired_since_a_hold_like_a_tombstone()
+    public async Task R55_A_value_that_has_expired_since_a_hold_is_kept_like_a_tombstone([Values] bool isLsm)
     {
-        await using ScriptedShard shard = await OpenAsync(isLsm: true);
+        await using ScriptedShard shard = await OpenAsync(isLsm);
         Timestamp held = (await SendAsync(shard, Put("a", "1"))).Timestamp;
         await SendAsync(shard, PutExpiring("a"));
         Assert.That(await CollectAsync(shard, list: 1, await PassTimeAsync(shard), held), Is.EqualTo("a=expires"));

@@ -209,8 +209,9 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
             Timestamp commit = MvccKey.ReadSuffix(key[^MvccKey.SuffixBytes..]);
             if (commit > limit)
                 continue;
-            bool isHeld = commit > deletesLimit && VersionHeader.IsTombstone(iterator.Value);
-            if (hasVisible || (!isHeld && !VersionHeader.Read(iterator.Value, out _).IsPresentAt(limit)))
+
+            // A hold keeps an expired value like a tombstone, because either is the only trace of a change (R55).
+            if (hasVisible || (commit <= deletesLimit && !VersionHeader.Read(iterator.Value, out _).IsPresentAt(limit)))
                 batch.Delete(key);
             hasVisible = true;
         }
