@@ -32,6 +32,14 @@ public sealed class FolderStoreTests
     }
 
     [Test]
+    public async Task Only_the_folder_of_temporary_files_is_left_out_of_a_listing()
+    {
+        FolderObjectStore store = new("/backup", new InMemoryFileSystem());
+        await PutAsync(store, "a/.incoming/x", onlyIfAbsent: false);
+        Assert.That(await store.ListAsync().ToListAsync(), Is.EqualTo(new StoredObject[] { new("a/.incoming/x", 3) }));
+    }
+
+    [Test]
     public async Task A_write_removes_only_the_temporary_files_and_claims_that_are_a_day_old()
     {
         using TempFolder folder = new();

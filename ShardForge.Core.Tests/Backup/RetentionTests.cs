@@ -93,6 +93,7 @@ public sealed class RetentionTests
             Assert.That((await Backups.VerifyAsync(chain, "c")).Problems, Is.Empty, $"request {failing}");
             await Backups.PruneAsync(chain, "c", s_forced);
             Assert.That(chain.NamesOf(old), Is.Empty, $"request {failing}");
+            Assert.That(chain.Objects.Keys, Is.EquivalentTo(chain.NamesOf(kept)), $"request {failing}");
         }
 
         Assert.That(chain.Objects.Keys, Is.EquivalentTo(chain.NamesOf(kept)));

@@ -194,10 +194,11 @@ internal sealed partial class BackupCatalog(IObjectStore store)
             // Without the manifest, the segment's SSTables are unknown.
         }
 
+        // Only the manifest names the SSTables, so it goes last, and the next pruning finishes a deletion that was interrupted.
         await store.DeleteAsync($"{chain}/{KnownSegmentsFolder}/{span.Marker}", cancellationToken).ConfigureAwait(false);
-        await store.DeleteAsync($"{chain}/{ArchiveFolder}/{span.Name}", cancellationToken).ConfigureAwait(false);
         foreach (ManifestObject table in tables)
             await store.DeleteAsync($"{chain}/{ArchiveFolder}/{table.Name}", cancellationToken).ConfigureAwait(false);
+        await store.DeleteAsync($"{chain}/{ArchiveFolder}/{span.Name}", cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Completes a backup by writing its manifest and marker, after checking that its objects exist.</summary>

@@ -11,6 +11,7 @@ namespace ShardForge.Backup.Catalog;
 internal sealed class ChainState
 {
     private readonly Dictionary<string, long> _lengths;
+    private readonly HashSet<ArchiveSpan> _unmarked;
 
     private ChainState(BackupCatalog catalog, string chain, ChainContent content, ReadableChain readable, IEnumerable<ArchiveSpan> known)
     {
@@ -20,6 +21,7 @@ internal sealed class ChainState
         Spans = [.. content.ObjectsOf(BackupCatalog.ArchiveFolder).Select(part => ArchiveSpan.Parse(part.Name[folder..]))
             .OfType<ArchiveSpan>()];
         LostSpans = [.. known.Except(Spans)];
+        _unmarked = [.. Spans.Except(known)];
     }
 
     public BackupCatalog Catalog { get; }
@@ -172,6 +174,10 @@ internal sealed class ChainState
         if (written > reached)
             yield return new ArchiveGap(cluster, reached, written, Next: null);
     }
+
+    /// <summary>Whether a pruning may have begun to delete a segment: it has no marker, and is older than its cluster's backups.</summary>
+    public bool MayBeHalfPruned(ArchiveSpan span) =>
+        _unmarked.Contains(span) && !Backups.Any(backup => span.IsOf(backup.Cluster) && backup.Timestamp <= span.UpTo);
 
     /// <summary>Returns the error for the lost segment that caused a gap, or null if archiving was simply not running then.</summary>
     public async Task<CorruptionException?> FindLossAsync(ArchiveGap gap, CancellationToken cancellationToken)

@@ -236,9 +236,9 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
 
         foreach (string path in _files.ListDirectories(folder))
         {
-            string part = Path.GetFileName(path), name = $"{under}{part}/";
+            string name = $"{under}{Path.GetFileName(path)}/";
             bool mayMatch = name.StartsWith(prefix, StringComparison.Ordinal) || prefix.StartsWith(name, StringComparison.Ordinal);
-            if (part != Incoming && mayMatch)
+            if (name != $"{Incoming}/" && mayMatch)
                 Collect(path, name, prefix, names);
         }
     }

@@ -70,7 +70,7 @@ internal sealed class ChainVerification(ChainState state, BackupCheck check, Bac
 
     private async Task CheckSegmentsAsync(CancellationToken cancellationToken)
     {
-        foreach (ArchiveSpan span in state.Spans)
+        foreach (ArchiveSpan span in state.Spans.Where(span => !state.MayBeHalfPruned(span)))
         {
             await TryAsync(async () =>
             {
