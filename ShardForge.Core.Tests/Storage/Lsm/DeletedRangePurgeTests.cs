@@ -32,6 +32,10 @@ public sealed class DeletedRangePurgeTests
                 await engine.WriteAsync(put, StorageDurability.Buffered);
                 if (key[0] != 1)
                     expected[key] = value;
+
+                // The rest fits in a memtable. A flush that ended later could take the room that the purge needs for one SSTable.
+                if (i == (3 * Keys) - 90)
+                    await engine.FlushAsync();
             }
 
             using (IStorageSnapshot snapshot = engine.CreateSnapshot())
