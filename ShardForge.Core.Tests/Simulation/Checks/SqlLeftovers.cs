@@ -34,7 +34,9 @@ internal static class SqlLeftovers
 
         (CatalogImage catalog, List<KeyValuePair<byte[], byte[]>> stored) = await ReadAsync(db);
         byte[][] live = [.. db.Node.Sql.Catalogs.AllOf(catalog).SelectMany(PrefixesOf)];
-        byte[][] dropped = ValuesOf(Dropped), owners = [.. live, .. dropped, .. ValuesOf(Claims)];
+        byte[][] dropped = ValuesOf(Dropped), owners = [.. live, .. dropped];
+        if (ValuesOf(Claims) is [var claimed, ..])
+            Report.Fail($"No schema change is running, but the range {Convert.ToHexString(claimed)} is still claimed.");
         if (Array.Find(dropped, gone => Array.Exists(live, kept => kept.AsSpan().StartsWith(gone))) is { } doomed)
             Report.Fail($"The range {Convert.ToHexString(doomed)} is in a catalog, but is to be swept.");
 

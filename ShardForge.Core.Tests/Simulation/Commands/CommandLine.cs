@@ -41,7 +41,7 @@ internal static class CommandLine
     };
 
     private static readonly Option<string> s_test =
-        new("--test") { Description = "Runs the suite's tests whose names contain this text, in place of the workloads." };
+        new("--test") { Description = "Runs the suite's tests whose names contain one of these texts (a|b), in place of the workloads." };
 
     private static readonly Option<int?> s_suite = new("--suite")
     {

@@ -7,7 +7,7 @@ internal sealed class Prey(string name, string place, RunResult[] passed)
     private const double FixedSeconds = 0.1;
 
     private const double TestShare = 0.4;
-    private const int VariationsMax = 6;
+    private const int VariationsMin = 6, RunsMin = 1_000;
 
     private readonly RunResult[] _reaching = Array.FindAll(passed, each => KnownBugs.IsReached(name, each));
     private int _tried;
@@ -28,7 +28,7 @@ internal sealed class Prey(string name, string place, RunResult[] passed)
     public IEnumerable<RunOptions> ChooseRuns()
     {
         (Queue<RunOptions> workloads, Queue<RunOptions> tests) =
-            (new(Vary(Rank(isTest: false))), new(Vary(Rank(isTest: true))));
+            (new(Vary([.. Rank(isTest: false)])), new(Vary([.. Rank(isTest: true)])));
         while (workloads.Count + tests.Count > 0)
         {
             bool isTurnOfTests = workloads.Count == 0 || (tests.Count > 0 && _testSeconds <= CpuSeconds * TestShare);
@@ -44,15 +44,16 @@ internal sealed class Prey(string name, string place, RunResult[] passed)
 
     public string DescribeSurvival() => Mutants.Harmless.TryGetValue(name, out string? why) ? $"It is harmless. {why}"
         : _reaching.Length == 0 ? "No seed has reached it."
-        : _tried == 0 ? $"It has survived, because it acts in none of the {_reaching.Length} seeds that reach it."
-        : $"It has survived {_tried} of the {ChooseRuns().Count()} runs in which it acts.";
+        : $"It has survived {_tried} runs. It acts in {_reaching.Count(IsActing)} of the {_reaching.Length} that reach it.";
+
+    private bool IsActing(RunResult run) => !Mutants.IsName(name) || run.Acts.ContainsKey(Probes.BugSites[name]);
 
     private static double CostOf(RunResult run) => FixedSeconds + run.CpuSeconds;
 
     // The most promising runs get other histories before the least promising ones run at all. Those of a test have faults.
-    private static IEnumerable<RunOptions> Vary(IEnumerable<RunResult> ranked) =>
+    private static IEnumerable<RunOptions> Vary(RunResult[] ranked) =>
         from run in ranked.Select(static each => each.Options).Index()
-        from round in Enumerable.Range(0, VariationsMax + 1)
+        from round in Enumerable.Range(0, Math.Max(VariationsMin, RunsMin / ranked.Length) + 1)
         orderby (run.Index + 1) * Math.Pow(round + 1, run.Item.IsTest ? 2 : 3)
         select round == 0 ? run.Item : run.Item with
         {
@@ -68,10 +69,14 @@ internal sealed class Prey(string name, string place, RunResult[] passed)
         if (!Mutants.IsName(name))
             return reaching;
         int site = Probes.BugSites[name];
-        RunResult[] acting = Array.FindAll(reaching, each => each.Acts.ContainsKey(site));
+        RunResult[] acting = Array.FindAll(reaching, IsActing);
+
+        // A mutant that has acted in no run may do so in another history of one that reaches it.
+        if (!Array.Exists(_reaching, IsActing))
+            acting = reaching;
         IEnumerable<RunResult> unusual = acting.Zip(Branches.RaritiesOf(acting, file: place.Split(':')[0], method: name.Split('-')[1]))
             .OrderByDescending(static each => each.Second / CostOf(each.First)).Select(static each => each.First);
-        return acting.OrderByDescending(each => Math.Sqrt(each.Acts[site]) / CostOf(each)).Zip(unusual)
+        return acting.OrderByDescending(each => Math.Sqrt(each.Acts.GetValueOrDefault(site, 1)) / CostOf(each)).Zip(unusual)
             .SelectMany(static pair => new[] { pair.First, pair.Second }).DistinctBy(static each => each.Options);
     }
 }

@@ -68,7 +68,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("tune", Lane.Administrator, 1, Administrator.ChangeSettingAsync),
         new("finish", Lane.Administrator, 0, Administrator.FinishUpgradeAsync),
         new("move", Lane.Administrator, 2, Administrator.MoveDatabaseAsync),
-        new("restart", Lane.Operator, 2, Operator.RestartAsync),
+        new("restart", Lane.Operator, 5, Operator.RestartAsync),
         new("stop-all", Lane.Operator, 6, Operator.StopAllAsync),
         new("scale", Lane.Operator, 3, Operator.ScaleAsync),
         new("placement", Lane.Operator, 4, Placement.StrikeAsync),

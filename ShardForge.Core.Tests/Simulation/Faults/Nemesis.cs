@@ -34,11 +34,11 @@ internal sealed class Nemesis(World world, Dice dice, Func<Machine[], Task> requ
     /// <summary>Lets the plan's faults of processes and links strike while the first nodes form their cluster.</summary>
     public async Task DisturbFormationAsync()
     {
-        Fault[] faults = Array.FindAll(world.Plan.FaultsOf(Lane.Environment),
-            static each => each.Name is "crash" or "blackout" or "pause" or "partition" or "connection" or "request");
+        Fault[] faults = [.. Fault.All.Where(each => world.Plan.Faults.Contains(each.Name)
+            && each.Name is "crash" or "half-step" or "restart" or "blackout" or "pause" or "partition" or "connection" or "request")];
         for (int left = faults.Length == 0 ? 0 : dice.Pick(0, 0, 1, 3); left > 0; left--)
         {
-            await Task.Delay(dice.AnyScale(2, 200));
+            await Task.Delay(dice.AnyScale(0.2, 200));
             await dice.Pick(faults).StrikeAsync(this);
         }
     }

@@ -7,8 +7,16 @@ internal static class Operator
 {
     private const int MembersMin = 3, MembersMax = 5, MachinesMax = 10;
 
-    public static Task RestartAsync(Nemesis nemesis) =>
-        RestartAsync(nemesis, nemesis.Dice.Pick(nemesis.World.Serving), "", static () => { });
+    /// <summary>Restarts a process in the middle of some step, and often again while it starts.</summary>
+    public static async Task RestartAsync(Nemesis nemesis)
+    {
+        Machine machine = await nemesis.AimAsync();
+        for (int left = nemesis.Dice.Pick(1, 2, 4); left > 0; left--)
+        {
+            await RestartAsync(nemesis, machine, "", static () => { });
+            await Task.Delay(nemesis.Dice.AnyScale(1, 300));
+        }
+    }
 
     /// <summary>Stops a machine's process gracefully, changes something while it is down, and starts it again.</summary>
     public static async Task RestartAsync(Nemesis nemesis, Machine machine, string how, Action change)

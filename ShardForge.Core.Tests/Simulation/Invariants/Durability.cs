@@ -5,6 +5,7 @@ using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Formats;
 using ShardForge.Network;
 using ShardForge.Node.Membership;
+using ShardForge.Node.Purge;
 using ShardForge.Storage.Lsm;
 using ShardForge.Storage.Lsm.Cold;
 using ShardForge.Storage.Lsm.Manifest;
@@ -108,13 +109,15 @@ internal sealed class Durability
     /// <summary>Fails the run if a process that has recovered uses a file which a power cut would take from it.</summary>
     public void RequireInheritance()
     {
-        foreach (string path in _opened.Where(Visible.FileExists))
-        {
-            if (Unsynced.FindVanishing(path, _inherited) is { } name && !s_volatileNames.Contains(NameOf(path)))
-                Fail($"has recovered from {path}, although {name} is not durable");
-        }
-
+        RequireInherited(_opened, "has recovered");
         _inherited = [];
+    }
+
+    /// <summary>Fails the run if a stub that names an object of the cold store can come back.</summary>
+    public void RequireNoStub(string name)
+    {
+        foreach (NameChange change in Unsynced.ListChanges().Where(each => each.Old is { } old && ReadStub(old)?.Name == name))
+            Fail($"deletes the object {name}, although the removal of its stub {change.Path} is not durable");
     }
 
     /// <summary>Fails the run unless one of some directories is a durable copy of an engine or an image.</summary>
@@ -183,6 +186,22 @@ internal sealed class Durability
         return isWritten;
     }
 
+    // A purge promises that what it has deleted is gone, and drops the keys of such files.
+    [Hook(typeof(LeftoverPurge), nameof(LeftoverPurge.Step), Kind = HookKind.Wraps)]
+    public static string? EndPurge(LeftoverPurge purge)
+    {
+        Durability? volume = Scheduler.Current.Process.Disk?.Durability;
+        NameChange[] before = volume?.Unsynced.ListChanges() ?? [];
+        string? obstacle = HookAttribute.Original(purge).Step();
+        foreach (NameChange change in obstacle is null && volume is not null ? volume.Unsynced.ListChanges().Intersect(before) : [])
+        {
+            if (change.Old is not null && Path.GetExtension(change.Path) is ".sst" or ".seg")
+                volume!.Fail($"ends a purge, although the removal of {change.Path} is not durable");
+        }
+
+        return obstacle;
+    }
+
     private static void RequireGeneration(ReplicaId replica, long generation)
     {
         if (Invariants.Apply && Scheduler.Current.Process.Disk is { } disk)
@@ -213,9 +232,16 @@ internal sealed class Durability
             Fail($"{deed}, although the bytes of {source} are not durable");
 
         // A copy under a new key, or a stub, has the same content as the file that it replaces, so either may survive.
-        if (source.EndsWith(".resealed.new", StringComparison.Ordinal) || (Path.GetExtension(target) == ".sst" && IsStub(source)))
+        if (source.EndsWith(".resealed.new", StringComparison.Ordinal) || (Path.GetExtension(target) == ".sst" && ReadStub(source) is not null))
             return;
         Owe(target);
+
+        // What is published may depend on any file that was read, and the lock file shows whose the directory is. An open reads the
+        // topology only for the node's role before it counts itself in the identity.
+        RequireInherited(_opened.Except([source, target, $"{directory}/topology"]).Where(path => Path.GetDirectoryName(path) == directory),
+            deed);
+        if (Unsynced.MayVanish($"{directory}/LOCK") && NameOf(target) is "redo" or "image")
+            Fail($"{deed}, although the lock file beside it is not durable");
         if (Visible.DirectoryExists(source))
             s_debts.Add((Scheduler.Current, this, Path.GetDirectoryName(source)!, target));
         if (!target.Contains("/tmp/", StringComparison.Ordinal) && Unsynced.FindVanishing(directory) is { } parent)
@@ -273,10 +299,26 @@ internal sealed class Durability
     private bool IsVolatileCopy(string path) => Unsynced.Find(path) is not { HandleCount: > 0 }
         && _copiers.GetValueOrDefault(path) == Scheduler.Current.Process && (Unsynced.HasBytes(path) || Unsynced.MayVanish(path));
 
-    private bool IsStub(string path)
+    private void RequireInherited(IEnumerable<string> paths, string deed)
     {
-        using IFile file = Visible.Open(path, FileOpenMode.Read);
-        return ColdStub.TryRead(file) is not null;
+        foreach (string path in paths.Where(Visible.FileExists))
+        {
+            if (Unsynced.FindVanishing(path, _inherited) is { } name && !s_volatileNames.Contains(NameOf(path)))
+                Fail($"{deed} after reading {path}, although {name} is not durable");
+        }
+    }
+
+    private ColdStub? ReadStub(string path)
+    {
+        using IFile? file = Visible.FileExists(path) ? Visible.Open(path, FileOpenMode.Read) : null;
+        try
+        {
+            return file is null ? null : ColdStub.TryRead(file);
+        }
+        catch (CorruptionException)
+        {
+            return null;
+        }
     }
 
     private void Owe(string path) => s_debts.Add((Scheduler.Current, this, Path.GetDirectoryName(path)!, path));

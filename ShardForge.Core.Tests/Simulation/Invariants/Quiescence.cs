@@ -59,7 +59,7 @@ internal static class Quiescence
         NodeProcess? node = machine.Node;
         machine.Retire();
         await machine.StopAsync();
-        if (node is { HasStopped: false })
+        if (node is { Process.HasStopped: false })
             Report.Fail($"{node.Process.Name} does not stop, although the cluster is healthy and idle.");
     }
 

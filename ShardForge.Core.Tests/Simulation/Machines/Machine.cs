@@ -52,10 +52,12 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
     public void StartGuest() => _guest = Launch();
 
     /// <summary>Ends a process that has given up.</summary>
-    public void End(NodeProcess node)
+    public async Task EndAsync(NodeProcess node, bool isGraceful)
     {
         if (node == _guest)
             EndGuest(closes: true);
+        else if (node == Node && isGraceful)
+            await StopAsync();
         else if (node == Node)
             Kill();
     }
@@ -146,11 +148,11 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
             return;
 
         // The disk can only close the files of all processes, and a guest may have some as soon as the owner has begun to stop.
-        if (Disk.NeedsReboot || node is { IsStopping: true, HasStopped: false })
+        if (Disk.NeedsReboot || node is { IsStopping: true, Process.HasStopped: false })
             EndGuest(closes: false);
         (Node, _guest) = (_guest, null);
         node.Process.Kill();
-        if (Node is null || !node.HasStopped)
+        if (Node is null || !node.Process.HasStopped)
             Disk.Files.EndProcess();
 
         // After a failed fsync, the manual asks for a working disk.

@@ -14,6 +14,8 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
 {
     private readonly ShardForgeConfig _settings = machine.Settings;
     private readonly bool _isStranger = machine.IsStranger, _beganInDoubt = machine.MayBeRefused;
+    private readonly CancellationTokenSource _opening = new();
+    private readonly TaskCompletionSource<ShardForgeCluster?> _opened = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private ITransportListener? _port;
     private PostgresListener? _postgres;
 
@@ -30,8 +32,6 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
     public bool IsOpen { get; private set; }
 
     public bool IsStopping { get; private set; }
-
-    public bool HasStopped { get; private set; }
 
     public bool MayBeRefused => _beganInDoubt || machine.MayBeRefused;
 
@@ -55,7 +55,11 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         {
             ShardForgeConfig config = world.Plan.Tune(_settings, world, machine, dice) with { LoggerFactory = log };
             process.Disk!.Durability.Inherit();
-            Db = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, CancellationToken.None);
+            ShardForgeCluster db = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, _opening.Token);
+            _opened.SetResult(db);
+            if (IsStopping)
+                return;
+            Db = db;
             Report.Watch(WatchLivenessAsync());
             if (!_isStranger)
                 Report.Watch(ListenAsync(log));
@@ -64,6 +68,7 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         }
         catch (Exception error)
         {
+            _opened.TrySetResult(null);
             ErrorJudge.JudgeOpen(this, error);
             Exit($"cannot open its node: {error.Message}");
             return;
@@ -85,16 +90,23 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
     public async Task<string?> FindWhyNotReadyAsync() =>
         Db is null ? "it is opening" : await FindFailureAsync(new NodeHealthCheck(Db)) ?? (IsOpen ? null : "it is opening");
 
-    /// <returns>False if the node was still recovering its files.</returns>
+    /// <summary>Disposes the node, or cancels its open, and checks that nothing of it goes on.</summary>
     public async Task<bool> StopAsync()
     {
-        if (Db is null)
-            return false;
         _port?.Dispose();
         IsStopping = true;
+        await _opening.CancelAsync();
+        ShardForgeCluster? db = await _opened.Task;
         await (_postgres?.StopAsync(isKill: false) ?? Task.CompletedTask);
-        await Db.DisposeAsync();
-        HasStopped = true;
+        await (db?.DisposeAsync() ?? default);
+        process.HasStopped = true;
+
+        // Only the application's own scans and backups may outlive its node.
+        if (!IsOpen)
+            OpenFiles.RequireNone(process, "has given up its node before it was open");
+        world.ColdStore.Forbid(process);
+        if (world.Plan.Workloads.Contains("schedule"))
+            world.BackupStore.Forbid(process);
 
         // The application runs on for a while, and another process may take the directory. Only SSTables and spill files may still go.
         if (world.Network.Open.Find(end => end.Process == process && end.Remote is IPEndPoint { Port: World.PeerPort }) is { } open)
@@ -150,6 +162,9 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
             return;
         Report.Step($"{process.Name} {why}");
         ErrorJudge.Begin(Effects.Outage).Dispose();
-        Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () => machine.End(this));
+
+        // A host disposes a node that has failed, unless it is killed first.
+        bool isGraceful = dice.OneIn(2);
+        Scheduler.Post(Scheduler.Director, TimeSpan.Zero, () => Report.Watch(machine.EndAsync(this, isGraceful)));
     }
 }

@@ -13,7 +13,7 @@ internal sealed class SimulatedStore : IObjectStore
     private readonly Dice _dice;
     private readonly FaultyFileSystem? _share;
     private readonly IObjectStore _inner;
-    private readonly List<SimulatedProcess> _travellers = [];
+    private readonly List<SimulatedProcess> _travellers = [], _forbidden = [];
     private int _travels;
 
     /// <param name="dice">The source of all choices.</param>
@@ -47,6 +47,14 @@ internal sealed class SimulatedStore : IObjectStore
         return result;
     }
 
+    /// <summary>Fails the run if a process has a request under way, or sends another. Its application could have closed the store.</summary>
+    public void Forbid(SimulatedProcess process)
+    {
+        _forbidden.Add(process);
+        if (_travellers.Contains(process))
+            Report.Fail($"{process.Name} has stopped its node, but still has a request to an object store under way.");
+    }
+
     public async Task PutAsync(string name, Stream content, bool onlyIfAbsent = false, CancellationToken cancellationToken = default)
     {
         await TravelAsync(cancellationToken);
@@ -72,12 +80,15 @@ internal sealed class SimulatedStore : IObjectStore
     public async Task DeleteAsync(string name, CancellationToken cancellationToken = default)
     {
         await TravelAsync(cancellationToken);
+        Scheduler.Current.Process.Disk?.Durability.RequireNoStub(name);
         await _inner.DeleteAsync(name, cancellationToken);
         await TravelAsync(cancellationToken);
     }
 
     private async Task TravelAsync(CancellationToken cancellationToken)
     {
+        if (_forbidden.Contains(Scheduler.Current.Process))
+            Report.Fail($"{Scheduler.Current.Process.Name} has stopped its node, but still uses an object store.\n{Environment.StackTrace}");
         _travels++;
         _travellers.Add(Scheduler.Current.Process);
         using Undo arrival = new(() => _travellers.Remove(Scheduler.Current.Process));

@@ -15,6 +15,9 @@ internal sealed class SimulatedProcess(string name, Host host)
 
     public bool IsDead { get; private set; }
 
+    /// <summary>Whether the process has disposed its node, or cancelled its open, and that call has returned.</summary>
+    public bool HasStopped { get; set; }
+
     public bool IsPaused => _pauses > 0;
 
     /// <summary>The total length of the pauses that have ended.</summary>

@@ -27,9 +27,11 @@ internal static class SuiteTests
     public static IReadOnlyDictionary<string, Test> All => field ??= Load();
 
     /// <summary>Shares out the tests whose names contain a text among so many seeds. A test keeps its seed when others are added.</summary>
+    /// <remarks>A vertical bar separates several texts.</remarks>
     public static Func<int, IEnumerable<string>> Deal(string text, int seeds)
     {
-        ILookup<ulong, string> hands = All.Keys.Where(name => name.Contains(text, StringComparison.Ordinal)).Order(StringComparer.Ordinal)
+        string[] parts = [text, .. text.Split('|', StringSplitOptions.RemoveEmptyEntries)];
+        ILookup<ulong, string> hands = All.Keys.Where(name => parts.Any(name.Contains)).Order(StringComparer.Ordinal)
             .ToLookup(name => XxHash3.HashToUInt64(Encoding.UTF8.GetBytes(name)) % (ulong)seeds);
         return hands.Count > 0 ? seed => hands[(ulong)(seed % seeds)]
             : throw new InvalidOperationException($"Tests.txt has no test whose name contains '{text}'.");
@@ -56,11 +58,14 @@ internal static class SuiteTests
             NativeLibrary.TryLoad(Path.Combine(s_folder, "runtimes", "linux-x64", "native", $"lib{name}.so"), out nint handle) ? handle : 0;
         using IDisposable folder = UseFolder();
         Randomizer.InitialSeed = 1;
-        return LeavesOf(new DefaultTestAssemblyBuilder().Build(Assembly.Load(Name), new Dictionary<string, object>()))
+        Dictionary<string, Test> all =
+            LeavesOf(new DefaultTestAssemblyBuilder().Build(Assembly.Load(Name), new Dictionary<string, object>()))
             .Select(static test => (Name: test.FullName[Root.Length..], Test: test))
             .Where(static each => IsListed(each.Name))
             .DistinctBy(static each => each.Name, StringComparer.Ordinal)
             .ToDictionary(static each => each.Name, static each => each.Test, StringComparer.Ordinal);
+        return Array.Find(s_lines, line => line[0] == '+' && !all.Keys.Any(name => name.AsSpan().StartsWith(line.AsSpan(2)))) is { } idle
+            ? throw new InvalidOperationException($"No test matches the line '{idle}' of Tests.txt.") : all;
     }
 
     private static IEnumerable<Test> LeavesOf(ITest test) =>

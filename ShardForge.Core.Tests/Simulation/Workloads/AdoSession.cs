@@ -8,6 +8,17 @@ internal sealed class AdoSession(ShardForgeConnection connection, bool isImpatie
 {
     public async Task<List<string?[]>> SendAsync(params Query[] batch)
     {
+        bool isLate = Scheduler.Current.Process.HasStopped;
+        List<string?[]> rows = await ExecuteAsync(batch);
+        if (isLate && rows.Count > 0)
+            Report.Fail($"{Scheduler.Current.Process.Name} has stopped its node, which still answers {batch[0].Text}.");
+        return rows;
+    }
+
+    public ValueTask DisposeAsync() => connection.DisposeAsync();
+
+    private async Task<List<string?[]>> ExecuteAsync(Query[] batch)
+    {
         using CancellationTokenSource patience = new();
         using IDisposable? interruption = isImpatient ? Interruptions.Plan(patience.Cancel) : null;
         if (batch is [Query query])
@@ -27,8 +38,6 @@ internal sealed class AdoSession(ShardForgeConnection connection, bool isImpatie
 
         return await ReadAsync(await commands.ExecuteReaderAsync(patience.Token), patience.Token);
     }
-
-    public ValueTask DisposeAsync() => connection.DisposeAsync();
 
     private static void AddParameters(ShardForgeParameterCollection parameters, Query query)
     {
