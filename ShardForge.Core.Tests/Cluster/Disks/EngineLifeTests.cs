@@ -122,6 +122,7 @@ public sealed class EngineLifeTests
         Assert.That(engine.Damage, Is.Null);
     }
 
+    [Category("Slow")]
     [Test]
     public async Task A_scrub_ends_only_when_a_corrupt_image_of_the_metadata_is_durable_again()
     {
