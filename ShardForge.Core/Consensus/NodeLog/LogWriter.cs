@@ -347,6 +347,10 @@ internal sealed partial class LogWriter
             // Configuration entries are never evicted, so one in this queue would block the eviction of all later entries.
             if (record is { Kind: LogRecordKind.Entry, Entry: { IsDropped: false, Kind: not RaftEntryKind.Configuration } entry })
                 _cached.Enqueue(entry);
+
+            // A long entry was not found if the segment of its first fragment was searched while the rest was still being written.
+            if (record is { Entry: { IsDropped: false, Parts: [var first, ..] } late } && first.Segment.Number <= _movedFor)
+                _moving.Enqueue(late);
         }
 
         _queue.Done(bodyBytes);
