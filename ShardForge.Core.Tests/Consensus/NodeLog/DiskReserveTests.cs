@@ -15,6 +15,22 @@ public sealed class DiskReserveTests
 
     [Test]
     [Category("Slow")]
+    public async Task Writes_are_admitted_again_after_the_release_of_the_reserve_failed_once()
+    {
+        FaultyFileSystem files = new();
+        files.CreateDirectory("/data");
+        DurableFile.Write(files, "/data/reserve", [1]);
+        using TestLog lines = new();
+        await using DiskReserve reserve = new(files, "/data", 65_536, "n1", lines.CreateLogger("disk"));
+        files.FailWhen(static operation => operation.Kind == FileOperationKind.FlushDirectory, FileFault.DiskFull);
+        reserve.ReportFull();
+        reserve.Start();
+
+        await TestData.UntilAsync(() => reserve.HasRoom, "room on an empty disk");
+    }
+
+    [Test]
+    [Category("Slow")]
     public async Task Writes_are_admitted_again_only_with_the_whole_reserve_and_twice_the_margin([Values] bool isCopyOnWrite)
     {
         FaultyFileSystem files = new() { IsCopyOnWrite = isCopyOnWrite };

@@ -116,9 +116,15 @@ internal sealed class DiskReserve : IAsyncDisposable
             try
             {
                 bool wasRoomy = isRoomy;
-                delay = Step(isReported, ref isRoomy);
-                if (wasRoomy != isRoomy)
-                    Tell(isRoomy);
+                try
+                {
+                    delay = Step(isReported, ref isRoomy);
+                }
+                finally
+                {
+                    if (wasRoomy != isRoomy)
+                        Tell(isRoomy);
+                }
             }
             catch (OutOfMemoryException)
             {
@@ -154,8 +160,9 @@ internal sealed class DiskReserve : IAsyncDisposable
     {
         if (isReported)
         {
-            Release();
+            // Only a disk that counts as full is watched for room, so this holds even if the release fails.
             isRoomy = false;
+            Release();
             return s_fullLookDelay;
         }
 
