@@ -229,6 +229,8 @@ internal sealed class ReadValidator(ReplicaCore core, ReplicaLocks locks, Commit
             LockVisibility.Committed when commit > reads.Start => Responses.Conflict(
                 key,
                 $"a value of transaction {met.Transaction} at {commit}, which its transaction, started at {reads.Start}, did not read"),
+            LockVisibility.Committed when met.ValueAt(reads.Start, commit) is not null && met.ValueAt(reads.Commit, commit) is null =>
+                Responses.Conflict(key, $"a value that expired after its transaction, started at {reads.Start}, had read it"),
             _ => null,
         };
     }
