@@ -90,8 +90,6 @@ internal sealed class HookedStateMachine(RecordingStateMachine inner) : IRaftSta
 
     public Func<bool, bool> MayTransfer { get; set; } = static _ => true;
 
-    public int BacklogReports { get; private set; }
-
     public ISnapshotConverter? SnapshotConverter { get; init; }
 
     public LogIndex RecoveredIndex => inner.RecoveredIndex;
@@ -104,8 +102,6 @@ internal sealed class HookedStateMachine(RecordingStateMachine inner) : IRaftSta
         OnStatus?.Invoke(status);
         inner.OnStatusChanged(status);
     }
-
-    public void OnCatchingUp() => BacklogReports++;
 
     public ValueTask<bool> PrepareLeadershipTransferAsync(bool canWait, CancellationToken cancellationToken) => new(MayTransfer(canWait));
 

@@ -56,10 +56,10 @@ internal sealed class RaftMessageHandlingTests
         Assert.That(leader.Log.TermAt(new(3)), Is.EqualTo(new Term(3)));
     }
 
-    [TestCase(200, 3, 0)]
-    [TestCase(200, 4, 1)]
-    [TestCase(1_000_000, EntryRange.CountMax, 1)]
-    public async Task Only_a_large_append_is_reported_as_a_backlog(int appendBytesMax, int count, int reports)
+    [TestCase(200, 3, false)]
+    [TestCase(200, 4, true)]
+    [TestCase(1_000_000, EntryRange.CountMax, true)]
+    public async Task Only_a_large_append_is_reported_as_a_backlog(int appendBytesMax, int count, bool isBacklog)
     {
         await using HandMadeLeader leader = await FollowAsync(Options() with { AppendBytesMax = appendBytesMax });
         HookedStateMachine machine = new(leader.Machine);
@@ -67,7 +67,7 @@ internal sealed class RaftMessageHandlingTests
 
         await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 0, [.. Enumerable.Repeat(2L, count)]);
 
-        Assert.That((machine.BacklogReports, group.Receiver.IsCatchingUp), Is.EqualTo((reports, reports > 0)));
+        Assert.That(group.Receiver.IsCatchingUp, Is.EqualTo(isBacklog));
     }
 
     [TestCase(RaftMessageKind.Vote, 2, 1)]

@@ -132,11 +132,6 @@ internal interface IRaftStateMachine
     /// </summary>
     void OnStatusChanged(RaftStatus status);
 
-    /// <summary>Reports that a large part of a backlog has arrived, so that more is likely to follow. It must return quickly.</summary>
-    void OnCatchingUp()
-    {
-    }
-
     /// <summary>Called before a leadership transfer, to briefly let work finish that would be lost with the leadership.</summary>
     /// <param name="canWait">Whether the transfer may be postponed.</param>
     /// <param name="cancellationToken">Ends the wait.</param>

@@ -380,9 +380,6 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public string GetGenerationDirectory(long generation) => _core.Engine.GetDirectory(generation)
         ?? throw new InvalidOperationException($"Shard {Shard} on {Options.NodeId} lives in memory: it has no directory for a snapshot.");
 
-    // Nobody reads from a replica that is far behind, and one merge of many flushes writes less than several merges of a few.
-    public void OnCatchingUp() => (_core.Engine.Current as Storage.Lsm.LsmEngine)?.PostponeCompactions(TimeSpan.FromSeconds(5));
-
     public ValueTask InstallSnapshotAsync(long generation, LogIndex index, CancellationToken cancellationToken) =>
         _snapshots.InstallAsync(generation, index, cancellationToken);
 

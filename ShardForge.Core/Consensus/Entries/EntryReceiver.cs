@@ -60,10 +60,7 @@ internal sealed class EntryReceiver(RaftGroup group)
             }
 
             if ((count > 0 && body.Length >= group.Options.AppendBytesMax / 2) || count >= EntryRange.CountMax)
-            {
                 Volatile.Write(ref _backlogHeardAt, Stopwatch.GetTimestamp());
-                group.StateMachine.OnCatchingUp();
-            }
 
             // A broken link must not cancel this. A configuration entry takes effect once it is appended (R39), even if its sender is gone.
             // Without the membership switch this replica might never ask for votes, and nobody would resend the entry.
