@@ -57,7 +57,7 @@ internal static class RowEncoding
 
         if (marks is not null)
             body.Write(marks.AsSpan(0, count));
-        int largest = Math.Max(body.WrittenCount, columnIds.IsEmpty ? 0 : columnIds[^1]);
+        int largest = Math.Max(body.WrittenCount, columnIds.IsEmpty ? 0 : Math.Max(columnIds[^1], columnIds.Length));
         int width = largest <= byte.MaxValue ? 1 : largest <= ushort.MaxValue ? 2 : 4;
         byte[] row = new byte[HeaderBytes + (width * (2 + values.Length + count)) + body.WrittenCount];
         row[0] = (byte)((marks is null ? Version : VersionWithPointers) | (width / 2 << 4));

@@ -3,11 +3,21 @@ using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
 
-namespace ShardForge.Tests.Sql.Space;
+namespace ShardForge.Tests.Sql.Encodings;
 
 /// <summary>Tests the readers of stored rows against each other, and the pointers to values that are stored apart (R147).</summary>
 public sealed class StoredRowTests
 {
+    [Test]
+    public void A_short_row_with_256_values_keeps_them()
+    {
+        int[] ids = [.. Enumerable.Range(0, 256)];
+        byte[] row = RowEncoding.Encode(
+            1, ids, [.. ids.Select(static _ => SqlTypes.Int8)], [.. ids.Select(static id => SqlValue.From(id < 2 ? 7 : 0))]);
+
+        Assert.That(new RowReader(row).Read(1, SqlTypes.Int8, out _), Is.EqualTo(StoredColumn.Value));
+    }
+
     [Test]
     public void The_decoder_and_a_copy_of_some_columns_agree_with_what_was_encoded()
     {

@@ -3,7 +3,7 @@ using System.Security.Cryptography;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Types;
 
-namespace ShardForge.Tests.Sql.IndexMethods;
+namespace ShardForge.Tests.Sql.Encodings;
 
 /// <summary>Tests the keys of containers and of hash indexes, and what a key tells about its value.</summary>
 public sealed class IndexKeyTests
