@@ -34,6 +34,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     private SpilledEvents? _spilled;
     private long _spilledCount;
     private TriggerQueue? _triggers;
+    private bool _hasChangedRows;       // by a referential action of the present round
 
     /// <summary>The AFTER triggers, which fire between the foreign key events.</summary>
     public TriggerQueue Triggers => _triggers ??= new TriggerQueue();
@@ -160,7 +161,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
             checking ??= Position == 0 ? null : run.View.IsFrozen ? run.With(run.View.Thaw()) : run;
             using SpilledEvents? spilled = _spilled;
             IEnumerable<List<ForeignKeyEvent>> round = spilled?.Read().Append(_events) ?? [_events];
-            (_events, _spilled, _spilledCount) = ([], null, 0);
+            (_events, _spilled, _spilledCount, _hasChangedRows) = ([], null, 0, false);
             if (_triggers?.HasEvents == true)
             {
                 await _triggers.FireAsync(round.SelectMany(static some => some), checking, this, run).ConfigureAwait(false);
@@ -192,8 +193,8 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         {
             if (!deferred.IsDeferred(link.Key, link.Table.Id))
             {
-                // A trigger may have changed or deleted the rows since.
-                return _triggers is not null ? DeferredConstraints.RequireParentsAsync(link, events, run)
+                // A trigger or a referential action may have changed or deleted the rows since.
+                return _triggers is not null || _hasChangedRows ? DeferredConstraints.RequireParentsAsync(link, events, run)
                     : ParentRows.RequireAsync(link, [.. events.Select(static each => each.Row)], run);
             }
 
@@ -224,6 +225,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
 
         // While the statement waited for the table lock, DDL may have added foreign keys that reference the child table.
         _catalog = run.Transaction.Catalog ?? _catalog;
+        _hasChangedRows |= changesRows;
         foreach (ForeignKeyEvent each in byTime[false])
         {
             ReferentialAction action = ActionOf(each);
