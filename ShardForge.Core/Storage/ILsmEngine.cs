@@ -22,7 +22,7 @@ public interface ILsmEngine : IStorageEngine
     /// <param name="paths">Files written by <see cref="LsmTableWriter"/> on the engine's file system, in any order. Their key ranges must
     /// not overlap.</param>
     /// <param name="cancellationToken">Cancels the ingestion, without writing anything, until the SSTables are installed.</param>
-    /// <exception cref="ArgumentException">Two files have overlapping key ranges, or a file is not an SSTable.</exception>
-    /// <exception cref="CorruptionException">A file is corrupt.</exception>
+    /// <exception cref="ArgumentException">Two files have overlapping key ranges, or a file is missing or an engine's own.</exception>
+    /// <exception cref="CorruptionException">A file is corrupt, or is not an SSTable.</exception>
     ValueTask IngestAsync(IReadOnlyList<string> paths, CancellationToken cancellationToken = default);
 }

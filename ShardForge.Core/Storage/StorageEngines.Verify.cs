@@ -36,7 +36,8 @@ public static partial class StorageEngines
     /// </summary>
     /// <remarks>
     /// SSTables are salvaged block by block. Write-ahead logs are salvaged up to the first corruption, because later writes may depend on
-    /// the missing ones. A tombstone in a lost block is lost too, so the value that it deleted can reappear.
+    /// the missing ones. A tombstone in a lost block is lost too, so the value that it deleted can reappear. Without the manifest, that can also
+    /// happen if the directory still has an SSTable that a compaction had replaced.
     /// </remarks>
     /// <param name="directory">The directory of an engine that is not open.</param>
     /// <param name="targetDirectory">A missing or empty directory that receives the repaired copy.</param>
