@@ -121,16 +121,21 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         (UserType ours, UserType theirs) => ours.Kind == theirs.Kind && (ours.IsNotNull || !theirs.IsNotNull)
             && ours.Labels.All(label => theirs.Labels.Any(other => (other.Name, other.Order) == (label.Name, label.Order)))
             && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts.Select(static part => part with { Id = null }))
-            && theirs.Checks.All(check => !check.IsValidated
-                || ours.Checks.Any(other => StoredSpelling.AreSame(other.Condition, check.Condition, HasArrayDomainBesides(theirs)))),
+            && theirs.Checks.All(check => !check.IsValidated || ours.Checks.Any(other =>
+                other.IsValidated && StoredSpelling.AreSame(other.Condition, check.Condition, HasArrayDomainBesides(theirs)))),
         (TextSearchObject, _) => ObjectTables.RowOf(Renumber(item) with { Id = there.Id }).Value.AsSpan()
             .SequenceEqual(ObjectTables.RowOf(there).Value),
         (Routine ours, Routine theirs) => ours.Body == theirs.Body && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts)
+            && ours.Parameters.Zip(theirs.Parameters).All(static each => IsCompatible(each.First, each.Second))
             && (TypeOf(ours.Result), ours.IsStrict, ours.Volatility) == (theirs.Result, theirs.IsStrict, theirs.Volatility),
         (CollationDefinition { Rules: var ours }, CollationDefinition { Rules: var theirs }) =>
             (ours.Provider, ours.Locale, ours.IsDeterministic) == (theirs.Provider, theirs.Locale, theirs.IsDeterministic),
         _ => true,
     };
+
+    // The body refers to a parameter by its name, and a call in an index may rely on its default. A name or a default may be new.
+    private static bool IsCompatible(RoutineParameter ours, RoutineParameter theirs) => (ours.Name.Length == 0 || ours.Name == theirs.Name)
+        && (ours.Default is null || (theirs.Default is not null && StoredSpelling.AreSame(ours.Default, theirs.Default, false)));
 
     // In a domain's own check, VALUE has the underlying type.
     private bool HasArrayDomainBesides(UserType domain) =>
