@@ -103,7 +103,8 @@ internal sealed class ChangeCatchUp(ChangeFilter filter, Timestamp after, Timest
         {
             if (change.Timestamp > wantedAfter && !TryAdd(page, change))
             {
-                Volatile.Write(ref _reader, reader);
+                // A new reader has skipped whole chunks, so its last change tells its position only if that is a wanted one.
+                Volatile.Write(ref _reader, reader.Last >= wantedAfter ? reader : null);
                 return true;
             }
         }
