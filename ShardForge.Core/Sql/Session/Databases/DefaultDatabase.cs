@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Ddl;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -13,7 +14,7 @@ namespace ShardForge.Sql.Session.Databases;
 
 /// <summary>Drops the default database under the cluster's name, and creates it again. Tools do so to start with an empty one.</summary>
 /// <remarks>
-/// The database itself remains, because the tool is connected to it as <c>postgres</c>. DROP removes every schema and writes a marker row
+/// The database itself remains, because the tool is connected to it as <c>postgres</c>. DROP removes its contents and writes a marker row
 /// (table 60) in one commit. While the marker exists, the cluster's name is unknown as a database. CREATE deletes the marker.
 /// </remarks>
 internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
@@ -39,17 +40,22 @@ internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
     /// <returns>The context in which the emptied catalog is to be changed further, and finished.</returns>
     public async Task<DdlContext> DropAsync()
     {
+        foreach (Publication publication in context.Catalog.Defined.All.OfType<Publication>())
+            await DropAsync(ObjectKind.Publication, publication.Name).ConfigureAwait(false);
         foreach (string schema in context.Catalog.Schemas.Where(static schema => !schema.StartsWith("pg_", StringComparison.Ordinal)))
-        {
-            await context.RunStepAsync(new Drop(0, ObjectKind.Schema, [new ObjectName(0, null, schema)], IfExists: true, IsCascade: true))
-                .ConfigureAwait(false);
-        }
+            await DropAsync(ObjectKind.Schema, schema).ConfigureAwait(false);
 
         // Deleting the catalog row of the schema "public" resets the schema to its state in a new database.
         _store.Put(CatalogRows.OfSchema(CatalogImage.PublicSchema, 0).Key, null);
         _store.Put(s_key, s_marker.Storage.ValueOf(s_row, _store.Id));
         session.Notices.Discard();
-        return await context.ReloadAsync().ConfigureAwait(false);
+        DdlContext last = await context.ReloadAsync().ConfigureAwait(false);
+        foreach (DefaultAccessKey key in last.Catalog.Security.Defaults.Keys)
+            last.Change.SetDefaultAccess(key, grants: null);
+        return last;
+
+        ValueTask DropAsync(ObjectKind kind, string name) =>
+            context.RunStepAsync(new Drop(0, kind, [new ObjectName(0, null, name)], IfExists: true, IsCascade: true));
     }
 
     /// <summary>Runs a statement of a session in another database in a session of the default one, which commits by itself.</summary>
