@@ -15,6 +15,28 @@ public sealed class ConstraintTimingTests
     [TearDown]
     public async Task CloseAsync() => await _node.DisposeAsync();
 
+    [Test]
+    public async Task Set_constraints_takes_the_first_schema_of_the_path_that_has_the_name()
+    {
+        await _node.RunAsync("""
+            create table t (id int constraint k unique deferrable); create schema other; create table other.t (id int constraint k unique)
+            """);
+        Assert.That(await _node.RunAsync("begin; set search_path = public, other; set constraints k deferred; rollback").StateAsync(),
+            Is.EqualTo("done"));
+    }
+
+    [Test]
+    public async Task Set_constraints_reaches_the_trigger_of_a_partition([Values("public", "other")] string schema)
+    {
+        await _node.RunAsync($"""
+            create schema other; create table t (id int) partition by list (id); create table {schema}.t1 partition of t default;
+            create function fail() returns trigger language plpgsql as 'begin raise exception ''fired''; end';
+            create constraint trigger k after insert on t deferrable for each row execute function fail()
+            """);
+        Assert.That(await _node.RunAsync("begin; set constraints k deferred; insert into t values (1); rollback").StateAsync(),
+            Is.EqualTo("done"));
+    }
+
     [TestCase("set constraints k deferred", "done")]
     [TestCase("set constraints other.k deferred", "23505")]
     [TestCase("set constraints l, k deferred", "done")]

@@ -42,6 +42,8 @@ public sealed class CopiedShapeTests
     [TestCase("(a, b) references p (x, y)", "create index on c (a)")]
     [TestCase("(a, b) references p (x, y)", "create index on c (b desc, a, s)")]
     [TestCase("(a, b) references p (y, x)", "create unique index on c (a, b) with (placed_by = 'b')")]
+    [TestCase("(a, a) references p (x, y)", "create index on c (a)")]
+    [TestCase("(a, a) references p (x, y)", "create index on c (a, b)")]
     [TestCase("(a) references p (x)", "create index on c (a) where a > 3")]
     [TestCase("(a) references p (x)", "create index on c using gin ((array[a]))")]
     [TestCase("(a) references p (n)", "create index on c (a)")]

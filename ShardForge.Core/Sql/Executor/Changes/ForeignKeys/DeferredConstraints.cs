@@ -127,9 +127,10 @@ internal sealed class DeferredConstraints : IDeferredChecks
 
         foreach (ObjectName name in set.Names)
         {
-            (long, int, ConstraintTiming)[] found = [.. Find(name, catalog, run.Context)];
-            if (found.Length == 0)
-                throw new SqlException(SqlState.UndefinedObject, $"constraint \"{name.Name}\" does not exist");
+            // Only the first schema of the search path that has the name counts.
+            (long, int, ConstraintTiming)[] found = (name.Schema is { } schema ? [schema] : run.Context.CurrentPath)
+                .Select(each => Find(name, each, catalog).ToArray()).FirstOrDefault(static some => some.Length > 0)
+                ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{name.Name}\" does not exist");
             foreach ((long table, int id, ConstraintTiming timing) in found)
             {
                 if (timing == ConstraintTiming.Immediate && set.AreDeferred)
@@ -149,7 +150,8 @@ internal sealed class DeferredConstraints : IDeferredChecks
         foreach (Table table in catalog.TreeOf(catalog.GetTable(root)))
         {
             foreach ((int own, long oid, long parent) in table.ForeignKeys.Select(static key => (key.Id, key.Oid, key.Parent))
-                .Concat(table.Indexes.Select(static index => (index.Id, index.Oid, index.Parent))))
+                .Concat(table.Indexes.Select(static index => (index.Id, index.Oid, index.Parent)))
+                .Concat((catalog.FindRules(table.Id)?.Triggers ?? []).Select(static each => (NumberOf(each), -each.Id, -each.Parent))))
             {
                 if ((table.Id == root ? own == id : oids.Contains(parent)) && oids.Add(oid))
                     yield return (table.Id, own);
@@ -157,9 +159,8 @@ internal sealed class DeferredConstraints : IDeferredChecks
         }
     }
 
-    private static IEnumerable<(long, int, ConstraintTiming)> Find(ObjectName name, CatalogImage catalog, EvaluationContext context) =>
-        catalog.Links.Named(name.Name).Select(catalog.FindTable).OfType<Table>()
-            .Where(table => name.Schema is { } schema ? table.Schema == schema : context.SearchPath.Contains(table.Schema))
+    private static IEnumerable<(long, int, ConstraintTiming)> Find(ObjectName name, string schema, CatalogImage catalog) =>
+        catalog.Links.Named(name.Name).Select(catalog.FindTable).OfType<Table>().Where(table => table.Schema == schema)
             .SelectMany(table => table.ForeignKeys.Where(key => key.Name == name.Name).Select(key => (table.Id, key.Id, key.Timing))
                 .Concat(table.Indexes.Where(index => index.IsConstraint && index.Name == name.Name)
                     .Select(index => (table.Id, index.Id, index.Timing)))

@@ -204,11 +204,14 @@ internal sealed class ForeignKeyLink
         ArrayBufferWriter<byte> prefix = new(32);
         prefix.Write(Table.Storage.PrefixOf(ChildIndex));
         KeyColumn[] columns = Table.Storage.KeyColumnsOf(ChildIndex);
-        for (int i = 0; i < values.Length; i++)
+
+        // A foreign key may name a column twice, and its index then has it once.
+        int count = Key.Columns.Distinct().Count();
+        for (int i = 0; i < count; i++)
             KeyEncoding.Append(prefix, columns[i], values[IndexOf(ChildIndex.Columns[i].ColumnId)]);
         IndexLayout layout = Table.Storage.LayoutOf(ChildIndex);
         return new PlacedRange(NamespaceKey.Prefix(KeyNamespace.Tables, prefix.WrittenSpan),
-            layout.SlotsOf(prefix.WrittenSpan[layout.Prefix.Length..], values.Length));
+            layout.SlotsOf(prefix.WrittenSpan[layout.Prefix.Length..], count));
     }
 
     private int IndexOf(int column)

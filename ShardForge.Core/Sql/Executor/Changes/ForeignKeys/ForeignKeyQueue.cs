@@ -35,6 +35,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     private long _spilledCount;
     private TriggerQueue? _triggers;
     private bool _hasChangedRows;       // by a referential action of the present round
+    private HashSet<ForeignKeyLink>? _actors;       // the keys whose actions have changed rows in any round
 
     /// <summary>The AFTER triggers, which fire between the foreign key events.</summary>
     public TriggerQueue Triggers => _triggers ??= new TriggerQueue();
@@ -183,8 +184,13 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         // Referential actions may write many rows.
         if (run.Transaction.Transaction is { IsStagingDue: true } or { IsShortOfMemory: true })
             await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
-        foreach (IGrouping<(ForeignKeyLink, bool), ForeignKeyEvent> group in events.GroupBy(static each => (each.Link, each.IsParentEvent)))
-            await ProcessAsync(group.Key.Item1, [.. group], run).ConfigureAwait(false);
+
+        // The actions come first, because they may correct the references that are checked.
+        foreach (IGrouping<(ForeignKeyLink Link, bool IsParentEvent), ForeignKeyEvent> group in events
+            .GroupBy(static each => (each.Link, each.IsParentEvent)).OrderBy(static group => !group.Key.IsParentEvent))
+        {
+            await ProcessAsync(group.Key.Link, [.. group], run).ConfigureAwait(false);
+        }
     }
 
     private ValueTask ProcessAsync(ForeignKeyLink link, IReadOnlyList<ForeignKeyEvent> events, StatementRun run)
@@ -193,8 +199,10 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         {
             if (!deferred.IsDeferred(link.Key, link.Table.Id))
             {
-                // A trigger or a referential action may have changed or deleted the rows since.
-                return _triggers is not null || _hasChangedRows ? DeferredConstraints.RequireParentsAsync(link, events, run)
+                // A trigger or a referential action may have changed or deleted the rows since. Of two actions on one table, the
+                // second may have replaced what the first has written.
+                return _triggers is not null || _hasChangedRows || CountActorsOn(link.Table) > 1
+                    ? DeferredConstraints.RequireParentsAsync(link, events, run)
                     : ParentRows.RequireAsync(link, [.. events.Select(static each => each.Row)], run);
             }
 
@@ -206,6 +214,8 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
     }
 
     // ---- children
+
+    private int CountActorsOn(Table table) => _actors?.Count(each => each.Table.Id == table.Id) ?? 0;
 
     /// <summary>Returns whether any child row has the same referencing values as the event's row.</summary>
     public static async ValueTask<bool> HasPeerAsync(ForeignKeyEvent each, StatementRun run) =>
@@ -226,6 +236,8 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         // While the statement waited for the table lock, DDL may have added foreign keys that reference the child table.
         _catalog = run.Transaction.Catalog ?? _catalog;
         _hasChangedRows |= changesRows;
+        if (changesRows)
+            (_actors ??= []).Add(planned);
         foreach (ForeignKeyEvent each in byTime[false])
         {
             ReferentialAction action = ActionOf(each);
