@@ -163,7 +163,7 @@ public sealed class StoppedNode : IAsyncDisposable
         KeyRange range, ScanOptions? options = null, [EnumeratorCancellation] CancellationToken cancellationToken = default)
     {
         StoppedReplicaSet replicas = await OpenReplicasAsync(cancellationToken).ConfigureAwait(false);
-        int left = options?.Limit ?? int.MaxValue;
+        long left = options?.Limit ?? long.MaxValue;
         foreach (ScanEntry entry in replicas.Scan(range, options?.Reverse ?? false, options?.At))
         {
             cancellationToken.ThrowIfCancellationRequested();

@@ -52,8 +52,8 @@ internal sealed class StoreScan(TransactionContext context, ReadTimestamps times
             PassesBarrier = nearest is null && content != ScanContent.Versions,
         };
         MergedScan scan = new(context.Router, settings);
-        int left = options.Limit ?? int.MaxValue;
-        int pageEntries = Math.Min(TransactionContext.PageEntriesMax, left);
+        long left = options.Limit ?? long.MaxValue;
+        int pageEntries = (int)Math.Min(TransactionContext.PageEntriesMax, left);
         await foreach (KeyValuePair<byte[], byte[]> entry in scan
             .RunAsync(range, takeSnapshot, options.Reverse, pageEntries, cancellationToken).ConfigureAwait(false))
         {

@@ -18,7 +18,7 @@ internal static class WatchCommand
         };
         return host.RunOnNode(command, async (session, admin, token) =>
         {
-            int left = session.Get(limit) ?? int.MaxValue;
+            long left = session.Get(limit) ?? long.MaxValue;
             if (left == 0)
                 return ExitCode.Done;
             await foreach (ChangeSet set in admin.WatchAsync(session.Get(prefix), FeedPosition.Now, token))
