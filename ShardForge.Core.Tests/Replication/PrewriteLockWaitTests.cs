@@ -100,7 +100,10 @@ internal sealed class PrewriteLockWaitTests
             ? Question(TransactionRequestKind.Hint, prewrite.Id, Row(0), Row(1)) with { Timestamp = commit }
             : StepOf(prewrite, WriteStep.Decide, key: 0, commit));
         ShardResponse status = await asking;
-        Assert.That((status.Status, status.Timestamp), Is.EqualTo((isHinted ? ShardStatus.Live : ShardStatus.Decided, commit)));
+        Assert.That(status.Timestamp, Is.EqualTo(commit));
+
+        // A decision is also a hint, which may wake the query before the decision is applied.
+        Assert.That(status.Status, Is.AnyOf(ShardStatus.Live, isHinted ? ShardStatus.Live : ShardStatus.Decided));
     }
 
     [Test]
