@@ -28,6 +28,21 @@ public sealed class StoppedNodeTests
     }
 
     [Test]
+    public async Task A_snapshot_that_was_still_arriving_is_no_corruption()
+    {
+        using TempFolder folder = new();
+        await using (ShardForgeCluster db = await ShardForgeCluster.OpenAsync(ConfigOf(folder)))
+            await db.PutAsync("a", "1");
+        string live = Path.GetDirectoryName(Directory.GetFiles(folder, "CURRENT", SearchOption.AllDirectories)[0])!;
+        string arriving = Directory.CreateDirectory(Path.Combine(live, "..", "2")).FullName;
+        foreach (string name in (string[])["ENGINE", "CURRENT"])
+            File.Copy(Path.Combine(live, name), Path.Combine(arriving, name));
+
+        await using StoppedNode node = StoppedNode.Open(folder);
+        Assert.That((await node.VerifyAsync()).Damage, Is.Empty);
+    }
+
+    [Test]
     public async Task Acknowledged_writes_that_are_only_in_the_log_are_read_and_no_file_changes()
     {
         using TempFolder folder = new();

@@ -1,3 +1,4 @@
+using System.Globalization;
 using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
@@ -28,7 +29,8 @@ internal static class OfflineRepair
         foreach ((string name, ulong magic) in new[] { (MetadataFile.FormationName, MetadataFile.FormationMagic),
             (MetadataFile.TopologyName, MetadataFile.TopologyMagic) })
             CheckMetadata(files, Path.Combine(directory, name), magic, damage);
-        if (disks.HasLog && CheckLog(files, disks.LogPath) is { } broken)
+        Dictionary<string, string> recorded = new(StringComparer.Ordinal);
+        if (disks.HasLog && CheckLog(files, disks.LogPath, recorded) is { } broken)
             damage.Add(broken);
         foreach (string path in disks.HasLog ? files.ListFiles(disks.LogPath) : [])
         {
@@ -37,7 +39,7 @@ internal static class OfflineRepair
             bytes += segment.Length;
         }
 
-        foreach ((string generation, _) in GenerationsOf(files, disks))
+        foreach ((string generation, _) in GenerationsOf(files, disks, recorded))
         {
             cancellationToken.ThrowIfCancellationRequested();
             replicas++;
@@ -78,7 +80,8 @@ internal static class OfflineRepair
         string directory = source.Path;
         IFileSystem files = source.CreateOverlay();
         StoppedDisks disks = new(source);
-        if (CheckLog(files, disks.LogPath) is { } broken)
+        Dictionary<string, string> recorded = new(StringComparer.Ordinal);
+        if (CheckLog(files, disks.LogPath, recorded) is { } broken)
             throw new CorruptionException(broken.Path, broken.Offset, $"{broken.Reason} Nothing was written.");
         bool existed = Directory.Exists(target);
         List<StorageDamage> damage = [.. disks.Missing];
@@ -92,7 +95,7 @@ internal static class OfflineRepair
             // The copy has everything in one directory, and must not lay claim to the original's disks.
             if (NodeIdentity.Read(files, directory) is { HasOtherDisks: true } identity)
                 (identity with { HasOtherDisks = false }).Write(PhysicalFileSystem.Instance, target);
-            foreach ((string generation, string name) in GenerationsOf(files, disks).DistinctBy(static each => each.Name))
+            foreach ((string generation, string name) in GenerationsOf(files, disks, recorded).DistinctBy(static each => each.Name))
             {
                 string copy = Path.Combine(target, name);
                 StorageVerification found = await TryVerifyAsync(files, generation, resources, cancellationToken).ConfigureAwait(false);
@@ -128,11 +131,16 @@ internal static class OfflineRepair
     }
 
     /// <summary>Returns the corruption that startup would find in the write-ahead log, or null if there is none.</summary>
-    private static StorageDamage? CheckLog(IFileSystem files, string path)
+    /// <param name="files">The file system.</param>
+    /// <param name="path">The log's directory.</param>
+    /// <param name="recorded">Receives the generation of each replica, both as the names of their directories.</param>
+    private static StorageDamage? CheckLog(IFileSystem files, string path, Dictionary<string, string> recorded)
     {
         try
         {
             using LogRecovery? log = LogRecovery.Read(new LogSegmentStore(files, path));
+            foreach (RecoveredReplica replica in log?.Replicas ?? [])
+                recorded[replica.Replica.ToString()] = replica.Generation.ToString(CultureInfo.InvariantCulture);
             return log is null ? new StorageDamage(path, 0, "the node log is gone.") : null;
         }
         catch (CorruptionException error)
@@ -153,11 +161,17 @@ internal static class OfflineRepair
         }
     }
 
-    /// <summary>Lists the directories of all generations, each with its name relative to its disk.</summary>
-    private static IEnumerable<(string Path, string Name)> GenerationsOf(IFileSystem files, StoppedDisks disks) =>
+    /// <summary>Lists the directories of the replicas' generations, each with its name relative to its disk.</summary>
+    /// <remarks>
+    /// One beside the generation that the log names was being filled or deleted when the node ended, and the next start deletes it.
+    /// </remarks>
+    private static IEnumerable<(string Path, string Name)> GenerationsOf(
+        IFileSystem files, StoppedDisks disks, Dictionary<string, string> recorded) =>
         from disk in disks.Present
         from replica in NodeFiles.ListReplicas(files, disk).Order(StringComparer.Ordinal)
         from generation in files.ListDirectories(replica).Order(StringComparer.Ordinal)
+        where !recorded.TryGetValue(Path.GetFileName(replica), out string? live) || live == Path.GetFileName(generation)
+            || !files.DirectoryExists(Path.Combine(replica, live))
         select (generation, Path.GetRelativePath(disk, generation));
 
     /// <summary>Verifies a replica's files. Files of an engine that cannot be verified count as intact and are copied unchanged.</summary>
