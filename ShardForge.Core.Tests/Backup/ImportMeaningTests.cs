@@ -16,6 +16,10 @@ public sealed class ImportMeaningTests
         create function f(a int, b int) returns int language sql immutable as 'select a - b';
         create table t (a int); create unique index on t (f(a, 5)); insert into t values (1)
         """, "create function f(b int, a int) returns int language sql immutable as 'select a - b'")]
+    [TestCase("""
+        create function f(a int) returns int language sql immutable set search_path = public as 'select a';
+        create table t (a int); create unique index on t (f(a))
+        """, "create function f(a int) returns int language sql immutable set search_path = other as 'select a'")]
     public async Task A_restore_is_refused_if_the_cluster_has_an_object_with_another_meaning(string objects, string other)
     {
         MemoryStore store = new();

@@ -57,7 +57,7 @@ internal sealed class TransactionWrites(Limits limits)
         _deleteCount < ScanHeads.DeletesMin ? null : LazyInitializer.EnsureInitialized(ref _heads, static () => new());
 
     /// <summary>The number of the last savepoint.</summary>
-    public int SavepointCount => (int)_savepointCount;
+    public int SavepointCount => checked((int)_savepointCount);
 
     /// <summary>The savepoint of the running statement, if an error of that statement ends the transaction (R155).</summary>
     public int? StatementSavepoint { get; set; }

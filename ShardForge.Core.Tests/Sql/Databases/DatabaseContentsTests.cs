@@ -27,12 +27,14 @@ public sealed class DatabaseContentsTests
     public async Task CloseAsync() => await _node.DisposeAsync();
 
     [Test]
-    public async Task The_emptied_default_database_has_no_publication_and_no_default_privilege()
+    public async Task The_emptied_default_database_has_no_publication_cast_or_default_privilege()
     {
         await using ShardForgeConnection tool = await _node.Sql.ForDatabase("postgres").OpenConnectionAsync();
         await tool.RunAsync("create publication p for all tables; alter default privileges grant select on tables to r");
+        await tool.RunAsync("create cast (inet as uuid) with inout");
         await tool.RunAsync("drop database shardforge");
         await tool.RunAsync("create database shardforge");
+        await tool.RunAsync("create cast (inet as uuid) with inout");
         Assert.That(await tool.RunAsync("select count(*) from pg_publication; select count(*) from pg_default_acl; "
             + "create table t (n int); select has_table_privilege('r', 't', 'select')"), Is.EqualTo("0 0 f"));
     }

@@ -126,7 +126,9 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         (TextSearchObject, _) => ObjectTables.RowOf(Renumber(item) with { Id = there.Id }).Value.AsSpan()
             .SequenceEqual(ObjectTables.RowOf(there).Value),
         (Routine ours, Routine theirs) => ours.Body == theirs.Body && ours.Parts.Select(Renumber).SequenceEqual(theirs.Parts)
-            && ours.Parameters.Zip(theirs.Parameters).All(static each => IsCompatible(each.First, each.Second))
+            && ours.Parameters.Where(static each => each.IsInput).Zip(theirs.Parameters.Where(static each => each.IsInput))
+                .All(static each => IsCompatible(each.First, each.Second))
+            && ours.AllSettings.SequenceEqual(theirs.AllSettings)
             && (TypeOf(ours.Result), ours.IsStrict, ours.Volatility) == (theirs.Result, theirs.IsStrict, theirs.Volatility),
         (CollationDefinition { Rules: var ours }, CollationDefinition { Rules: var theirs }) =>
             (ours.Provider, ours.Locale, ours.IsDeterministic) == (theirs.Provider, theirs.Locale, theirs.IsDeterministic),

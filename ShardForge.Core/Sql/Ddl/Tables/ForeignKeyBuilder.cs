@@ -65,7 +65,7 @@ internal sealed class ForeignKeyBuilder(DdlContext context)
         {
             Id = changed.NextPartId,
             Name = "(references)",
-            Columns = [.. columns.Select(static column => new IndexColumn(column, IsDescending: false, IsNullsFirst: false))],
+            Columns = [.. columns.Distinct().Select(static column => new IndexColumn(column, IsDescending: false, IsNullsFirst: false))],
         };
         return changed with { Indexes = [.. changed.Indexes, finder], NextPartId = changed.NextPartId + 1 };
     }

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Ddl;
+using ShardForge.Sql.Ddl.Objects;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -44,6 +45,11 @@ internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
             await DropAsync(ObjectKind.Publication, publication.Name).ConfigureAwait(false);
         foreach (string schema in context.Catalog.Schemas.Where(static schema => !schema.StartsWith("pg_", StringComparison.Ordinal)))
             await DropAsync(ObjectKind.Schema, schema).ConfigureAwait(false);
+
+        // A cast between built-in types is in no schema, and depends on none.
+        DdlContext rest = await context.ReloadAsync(checksNothing: true).ConfigureAwait(false);
+        if (NamedObject.AllOf(rest.Catalog).Where(static each => each.Kind == ObjectKind.Cast).ToList() is [_, ..] casts)
+            await new ObjectDrops(rest).DropAsync(casts, isCascade: true).ConfigureAwait(false);
 
         // Deleting the catalog row of the schema "public" resets the schema to its state in a new database.
         _store.Put(CatalogRows.OfSchema(CatalogImage.PublicSchema, 0).Key, null);

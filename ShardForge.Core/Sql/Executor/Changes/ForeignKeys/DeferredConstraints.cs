@@ -12,6 +12,8 @@ namespace ShardForge.Sql.Executor.Changes.ForeignKeys;
 /// <summary>A transaction's deferred foreign key and unique checks and constraint triggers, and its SET CONSTRAINTS state.</summary>
 internal sealed class DeferredConstraints : IDeferredChecks
 {
+    private const int RereadRowsMax = 256;
+
     private ImmutableDictionary<(long Table, int Key), bool> _chosen = [];
     private ImmutableList<Pending> _events = [];
     private ImmutableList<KeyEvent> _keys = [];
@@ -243,24 +245,28 @@ internal sealed class DeferredConstraints : IDeferredChecks
     public static async ValueTask RequireParentsAsync(ForeignKeyLink link, IEnumerable<ForeignKeyEvent> events, StatementRun run)
     {
         List<SqlValue[]> rows = [];
-        foreach (ForeignKeyEvent each in events)
+        foreach (ForeignKeyEvent[] batch in events.Chunk(RereadRowsMax))
         {
-            if (await IsThereAsync(each, run).ConfigureAwait(false)
-                || await ForeignKeyQueue.HasPeerAsync(each with { Link = link }, run).ConfigureAwait(false))
+            byte[][] keys = Array.ConvertAll(batch, static each => each.Link.Table.Storage.KeyOf(each.Row));
+            byte[]?[] found = await run.Store.GetManyAsync([.. keys.Select(static key => (ReadOnlyMemory<byte>)key)], run.Cancellation)
+                .ConfigureAwait(false);
+            foreach ((int i, ForeignKeyEvent each) in batch.Index())
             {
-                rows.Add(each.Row);
+                if (await IsUnchangedAsync(each, keys[i], found[i], run).ConfigureAwait(false)
+                    || await ForeignKeyQueue.HasPeerAsync(each with { Link = link }, run).ConfigureAwait(false))
+                {
+                    rows.Add(each.Row);
+                }
             }
         }
 
         await ParentRows.RequireAsync(link, rows, run).ConfigureAwait(false);
     }
 
-    private static async ValueTask<bool> IsThereAsync(ForeignKeyEvent each, StatementRun run)
+    private static async ValueTask<bool> IsUnchangedAsync(ForeignKeyEvent each, byte[] key, byte[]? value, StatementRun run)
     {
         TableStorage storage = each.Link.Table.Storage;
-        byte[] key = storage.KeyOf(each.Row);
-        byte[]?[] found = await run.Store.GetManyAsync([key], run.Cancellation).ConfigureAwait(false);
-        return found[0] is { } value && each.Link.HasSameValues(
+        return value is not null && each.Link.HasSameValues(
             await run.LargeValues.ReadAsync(storage.Table, key, value, storage.LargeValues.IsKey).ConfigureAwait(false), each.Row);
     }
 }
