@@ -2,6 +2,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
@@ -35,7 +36,10 @@ internal static class SqlLeftovers
         (CatalogImage catalog, List<KeyValuePair<byte[], byte[]>> stored) = await ReadAsync(db);
         byte[][] live = [.. db.Node.Sql.Catalogs.AllOf(catalog).SelectMany(PrefixesOf)];
         byte[][] dropped = ValuesOf(Dropped), owners = [.. live, .. dropped];
-        if (ValuesOf(Claims) is [var claimed, ..])
+
+        // Advisory locks share the id of the claims' table, and have shorter keys.
+        int lockBytes = AdvisoryRows.KeyOf(new(long.MaxValue, IsPair: true)).Length;
+        if (stored.Find(each => TableOf(each.Key) == Claims && each.Key.Length > lockBytes).Value is { } claimed)
             Report.Fail($"No schema change is running, but the range {Convert.ToHexString(claimed)} is still claimed.");
         if (Array.Find(dropped, gone => Array.Exists(live, kept => kept.AsSpan().StartsWith(gone))) is { } doomed)
             Report.Fail($"The range {Convert.ToHexString(doomed)} is in a catalog, but is to be swept.");

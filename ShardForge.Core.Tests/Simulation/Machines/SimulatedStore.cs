@@ -13,7 +13,8 @@ internal sealed class SimulatedStore : IObjectStore
     private readonly Dice _dice;
     private readonly FaultyFileSystem? _share;
     private readonly IObjectStore _inner;
-    private readonly List<SimulatedProcess> _travellers = [], _forbidden = [];
+    private readonly List<(SimulatedProcess Process, CancellationToken Token)> _travellers = [];
+    private readonly List<SimulatedProcess> _forbidden = [];
     private int _travels;
 
     /// <param name="dice">The source of all choices.</param>
@@ -40,7 +41,7 @@ internal sealed class SimulatedStore : IObjectStore
     public async Task<T> AloneAsync<T>(Task<T> call)
     {
         T result = await call;
-        (int travels, bool isTravelling) = (_travels, _travellers.Contains(Scheduler.Current.Process));
+        (int travels, bool isTravelling) = (_travels, _travellers.Exists(static each => each.Process == Scheduler.Current.Process));
         await Task.Delay(10);
         if (isTravelling || _travels > travels)
             Report.Fail($"A call has returned {result}, but still uses its store.");
@@ -48,10 +49,11 @@ internal sealed class SimulatedStore : IObjectStore
     }
 
     /// <summary>Fails the run if a process has a request under way, or sends another. Its application could have closed the store.</summary>
+    /// <remarks>A node does not wait for a request that it has cancelled, because a store may ignore that.</remarks>
     public void Forbid(SimulatedProcess process)
     {
         _forbidden.Add(process);
-        if (_travellers.Contains(process))
+        if (_travellers.Exists(each => each.Process == process && !each.Token.IsCancellationRequested))
             Report.Fail($"{process.Name} has stopped its node, but still has a request to an object store under way.");
     }
 
@@ -87,11 +89,11 @@ internal sealed class SimulatedStore : IObjectStore
 
     private async Task TravelAsync(CancellationToken cancellationToken)
     {
-        if (_forbidden.Contains(Scheduler.Current.Process))
+        if (_forbidden.Contains(Scheduler.Current.Process) && !cancellationToken.IsCancellationRequested)
             Report.Fail($"{Scheduler.Current.Process.Name} has stopped its node, but still uses an object store.\n{Environment.StackTrace}");
         _travels++;
-        _travellers.Add(Scheduler.Current.Process);
-        using Undo arrival = new(() => _travellers.Remove(Scheduler.Current.Process));
+        _travellers.Add((Scheduler.Current.Process, cancellationToken));
+        using Undo arrival = new(() => _travellers.Remove((Scheduler.Current.Process, cancellationToken)));
         await Task.Delay(_dice.AnyScale(1, 8), cancellationToken);
         if (Outages.Exists(_dice.OneIn))
             throw new IOException("The store does not answer.");

@@ -126,8 +126,11 @@ internal sealed class EngineWorkload(Dice dice) : Workload
             await (isLast || !dice.OneIn(4) ? writes : Task.WhenAny(writes, Task.Delay(dice.AnyScale(1, 100))));
             List<(string, string)> entries = isLast ? EngineState.Read(engine, KeyRange.All) : [];
             await (isLast && (!_setup.HasLog || dice.OneIn(2)) ? engine.FlushAsync() : default);
-            bool isCompacted = isLast && dice.OneIn(3);
-            await (isCompacted ? engine.CompactAsync() : default);
+            bool compacts = isLast && dice.OneIn(3);
+            await (compacts ? engine.CompactAsync() : default);
+
+            // An automatic compaction can carry entries into a level that the manual one has passed.
+            bool isCompacted = compacts && engine.GetStatistics().Levels.Count(static level => level.Files > 0) <= 1;
             if (isLast && engine is Storage.Lsm.LsmEngine lsm)
                 await World.UntilAsync("the engine has deleted the files that it does not use", () => Task.FromResult(FindUnused(lsm)));
             isClosing = true;
