@@ -76,6 +76,7 @@ public sealed class RetentionTests
     {
         WrittenChain chain = new();
         BackupManifest old = await chain.BackUpAsync(0);
+        await chain.BackUpAsync(2, await chain.BackUpAsync(1, old));
         await chain.ArchiveAsync(0, 5);
         BackupManifest kept = await chain.BackUpAsync(10);
         KeyValuePair<string, byte[]>[] whole = chain.Objects.ToArray();

@@ -33,7 +33,9 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         List<string> leaving = [.. Choose(state.Backups).Select(static backup => backup.Name)];
         if (retention.Force)
             leaving.AddRange(state.Readable.Corrupt.Select(static backup => backup.Name));
-        foreach (string name in leaving)
+
+        // The newest goes first, so that an interrupted call leaves no listed backup without its base.
+        foreach (string name in leaving.OrderDescending(StringComparer.Ordinal))
             await catalog.MarkPrunedAsync(chain, name, now, cancellationToken).ConfigureAwait(false);
         await DeleteAsync(now, cancellationToken).ConfigureAwait(false);
         await PruneArchiveAsync(cancellationToken).ConfigureAwait(false);
