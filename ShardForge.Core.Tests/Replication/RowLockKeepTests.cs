@@ -140,7 +140,15 @@ internal sealed class RowLockKeepTests
         async Task<RowLockResult> WaitAsync()
         {
             for (int attempt = 0; attempt < 3 && result.IsBlocked; attempt++)
-                result = (await ExpectAsync(shard, request with { WaitMilliseconds = 1_000 })).RowLocks!.Results[0];
+            {
+                // A waiter that wakes while the holder is committing is told to ask for the outcome, and comes again.
+                ShardResponse response = await SendAsync(shard, request with { WaitMilliseconds = 1_000 });
+                for (; response.Status == ShardStatus.Locked; await Task.Delay(1))
+                    response = await SendAsync(shard, request with { WaitMilliseconds = 1_000 });
+                Assert.That(response.Status, Is.EqualTo(ShardStatus.Ok), response.Message);
+                result = response.RowLocks!.Results[0];
+            }
+
             return result;
         }
     }

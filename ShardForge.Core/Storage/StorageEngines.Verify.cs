@@ -36,8 +36,8 @@ public static partial class StorageEngines
     /// </summary>
     /// <remarks>
     /// SSTables are salvaged block by block. Write-ahead logs are salvaged up to the first corruption, because later writes may depend on
-    /// the missing ones. A tombstone in a lost block is lost too, so the value that it deleted can reappear. Without the manifest, that can also
-    /// happen if the directory still has an SSTable that a compaction had replaced, and an ingested SSTable that no compaction has
+    /// the missing ones. A tombstone in a lost block is lost too, so the value that it deleted can reappear. Without the manifest, that can
+    /// also happen if the directory still has an SSTable that a compaction had replaced, and an ingested SSTable that no compaction has
     /// rewritten counts as older than all others.
     /// </remarks>
     /// <param name="directory">The directory of an engine that is not open.</param>

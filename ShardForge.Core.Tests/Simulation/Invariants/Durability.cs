@@ -232,7 +232,8 @@ internal sealed class Durability
             Fail($"{deed}, although the bytes of {source} are not durable");
 
         // A copy under a new key, or a stub, has the same content as the file that it replaces, so either may survive.
-        if (source.EndsWith(".resealed.new", StringComparison.Ordinal) || (Path.GetExtension(target) == ".sst" && ReadStub(source) is not null))
+        bool isStub = Path.GetExtension(target) == ".sst" && ReadStub(source) is not null;
+        if (isStub || source.EndsWith(".resealed.new", StringComparison.Ordinal))
             return;
         Owe(target);
 

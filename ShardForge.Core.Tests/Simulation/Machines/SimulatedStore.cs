@@ -48,7 +48,7 @@ internal sealed class SimulatedStore : IObjectStore
         return result;
     }
 
-    /// <summary>Fails the run if a process has a request under way, or sends another. Its application could have closed the store.</summary>
+    /// <summary>Fails the run if a process has a request under way, or sends another. Its host could have closed the store.</summary>
     /// <remarks>A node does not wait for a request that it has cancelled, because a store may ignore that.</remarks>
     public void Forbid(SimulatedProcess process)
     {
@@ -90,7 +90,7 @@ internal sealed class SimulatedStore : IObjectStore
     private async Task TravelAsync(CancellationToken cancellationToken)
     {
         if (_forbidden.Contains(Scheduler.Current.Process) && !cancellationToken.IsCancellationRequested)
-            Report.Fail($"{Scheduler.Current.Process.Name} has stopped its node, but still uses an object store.\n{Environment.StackTrace}");
+            Report.Fail($"{Scheduler.Current.Process.Name} has stopped its node, but still uses a store.\n{Environment.StackTrace}");
         _travels++;
         _travellers.Add((Scheduler.Current.Process, cancellationToken));
         using Undo arrival = new(() => _travellers.Remove((Scheduler.Current.Process, cancellationToken)));
