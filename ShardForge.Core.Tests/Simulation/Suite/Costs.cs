@@ -1,4 +1,5 @@
 using System.Globalization;
+using NUnit.Framework.Internal;
 
 namespace ShardForge.Tests.Simulation;
 
@@ -27,6 +28,9 @@ internal static class Costs
             .FirstOrDefault()
         : null;
 
+    /// <summary>How many probes a test usually passes, or a guess if it has no line.</summary>
+    public static long StepsOf(Test test) => s_usual.TryGetValue(MethodOf(test), out long[]? usual) ? usual[1] : s_figures[1].Slack;
+
     /// <summary>Replaces the lines of the tests that have run by their highest figures.</summary>
     public static void Record(IEnumerable<RunResult> runs)
     {
@@ -43,8 +47,10 @@ internal static class Costs
 
     private static string MethodOf(RunResult run) => MethodOf(run.Options.Test);
 
+    private static string MethodOf(string test) => MethodOf(SuiteTests.All[test]);
+
     // The cases of a method share a line.
-    private static string MethodOf(string test) => $"{SuiteTests.All[test].TypeInfo!.Name}.{SuiteTests.All[test].MethodName}";
+    private static string MethodOf(Test test) => $"{test.TypeInfo!.Name}.{test.MethodName}";
 
     // With one digit, most lines stay as they are when the file is written again.
     private static long RoundUp(double figure) => Math.Pow(10, Math.Floor(Math.Log10(Math.Max(1, figure)))) is var unit

@@ -52,6 +52,8 @@ internal static class SuiteRun
         // A test's nodes elect a leader after 100 ms.
         using IDisposable? neglect = faults.Contains("neglect") ? Neglect.Begin(dice.Split(), longest: dice.Pick(5, 20)) : null;
         using IDisposable? stalls = faults.Contains("rare-stall") ? RarePaths.Stall(dice.Split(), longest: 4, oneIn: 30) : null;
+        using IDisposable? load = (faults.Contains("freeze"), faults.Contains("stall")) is var (freezes, holds) && (freezes || holds)
+            ? BusyMachine.Begin(dice.Split(), Costs.StepsOf(test), freezes, holds) : null;
         Scheduler.Post(new("the test", new Host(0) { Uptime = TimeSpan.FromDays(1) }), TimeSpan.Zero,
             () => new Thread(() => RunAndJudge(test)) { IsBackground = true }.Start());
         while (Scheduler.RunningTime < s_timeMax && Scheduler.EventCount < EventsMax)
