@@ -91,8 +91,8 @@ internal sealed class ApplyBacklogTests
         Assert.That(last, Is.EqualTo(new LogIndex(5)));
     }
 
-    private static Task<DotNextHarness> CreateAsync(long unappliedBytesMax) => DotNextHarness.CreateAsync(
-        3, preferredLeader: 0, DotNextHarness.CreateOptions() with { UnappliedBytesMax = unappliedBytesMax, ApplyBytesMax = Megabyte / 8 });
+    private static Task<DotNextHarness> CreateAsync(long unappliedBytesMax) => DotNextHarness.CreateSteadyAsync(
+        3, DotNextHarness.CreateOptions() with { UnappliedBytesMax = unappliedBytesMax, ApplyBytesMax = Megabyte / 8 });
 
     private static async Task<LogIndex> WriteAsync(DotNextHarness group, int bytes, params int[] appliedBy)
     {

@@ -12,7 +12,7 @@ namespace ShardForge.Tests.Consensus;
 internal sealed class DotNextHarness : RaftGroupHarness
 {
     public static readonly ShardId Shard = new(7);
-    private static readonly TimeSpan s_deadline = TimeSpan.FromSeconds(20);
+    private static readonly TimeSpan s_deadline = TimeSpan.FromSeconds(60);
     private readonly Replica[] _replicas;
 
     private DotNextHarness(int count, int members, RaftNodeOptions? options)
@@ -62,6 +62,28 @@ internal sealed class DotNextHarness : RaftGroupHarness
         for (int replica = 0; start && replica < (members ?? count); replica++)
             await harness.OpenAsync(replica, new RaftGroupOptions { IsNew = true, IsPreferredFirstLeader = replica == preferredLeader });
         return harness;
+    }
+
+    /// <summary>Opens a group that replica 0 leads, and whose election timeouts outlast the pauses of a busy machine.</summary>
+    /// <remarks>The parameters are those of <see cref="CreateAsync"/>. A test that needs an election calls <see cref="Hasten"/>.</remarks>
+    public static async Task<DotNextHarness> CreateSteadyAsync(int count, RaftNodeOptions? options = null, int? members = null)
+    {
+        DotNextHarness harness = await CreateAsync(count, options: options, start: false, members: members);
+        harness.Slack = SteadySlack;
+
+        // The leader comes last, so that its first round reaches all others.
+        for (int replica = (members ?? count) - 1; replica >= 0; replica--)
+            await harness.OpenAsync(replica, new RaftGroupOptions { IsNew = true, IsPreferredFirstLeader = replica == 0 });
+        await harness.WaitForAppliedAsync(new(1));
+        return harness;
+    }
+
+    /// <summary>Takes the slack out of the election timeouts.</summary>
+    public void Hasten()
+    {
+        Slack = TimeSpan.Zero;
+        foreach (RaftNode node in _replicas.Select(static replica => replica.Node).OfType<RaftNode>())
+            node.Slack = Slack;
     }
 
     public static string NodeOf(int replica) => $"n{replica}";

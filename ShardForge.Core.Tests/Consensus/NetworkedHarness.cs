@@ -21,18 +21,20 @@ internal sealed class NetworkedHarness : RaftGroupHarness
     private readonly NetworkFaults _faults = new(seed: 11);
     private readonly RaftConfiguration _configuration;
     private readonly Node[] _nodes;
+    private readonly TimeSpan _slack;
 
-    private NetworkedHarness(int count)
+    private NetworkedHarness(int count, TimeSpan slack)
     {
+        _slack = slack;
         _configuration = new([.. Enumerable.Range(0, count).Select(static replica => new RaftMember(IdOf(replica), $"n{replica}"))]);
         _nodes = [.. Enumerable.Range(0, count).Select(static replica => new Node(replica))];
     }
 
     public override int Count => _nodes.Length;
 
-    public static async ValueTask<RaftGroupHarness> CreateAsync(int count)
+    public static async ValueTask<RaftGroupHarness> CreateAsync(int count, TimeSpan slack = default)
     {
-        NetworkedHarness harness = new(count);
+        NetworkedHarness harness = new(count, slack);
         foreach (Node node in harness._nodes)
             harness.OpenNetwork(node);
         foreach (Node node in harness._nodes)
@@ -116,7 +118,7 @@ internal sealed class NetworkedHarness : RaftGroupHarness
             ? await node.Log.CreateReplicaAsync(IdOf(node.Number), default, _configuration.Encode())
             : node.Log.Replicas.Single();
         RaftNodeOptions options = DotNextHarness.CreateOptions() with { FileSystem = node.Files, Seed = node.Number };
-        node.Raft = new RaftNode(new PeerRaftLink(node.Network!), options);
+        node.Raft = new RaftNode(new PeerRaftLink(node.Network!), options) { Slack = _slack };
         node.Log.Failed += node.Raft.FailAll;
         foreach (Node other in _nodes.Where(other => other != node && other.Network is not null))
         {

@@ -15,7 +15,7 @@ internal sealed class RaftClusterTests
     [Test]
     public async Task Rule04_A_leader_commits_only_what_is_on_its_own_disk()
     {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(3);
         await group.WriteAsync("one");
         int leader = await group.WaitForLeaderAsync();
         group.Log(leader).HoldFlushes();
@@ -117,7 +117,7 @@ internal sealed class RaftClusterTests
             ElectionTimeoutLower = TimeSpan.FromSeconds(20),
             ElectionTimeoutUpper = TimeSpan.FromSeconds(60)
         };
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0, options);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(3, options);
         Assert.That(await group.WaitForLeaderAsync(), Is.Zero);
         group.Isolate(1);
         LogIndex last = default;
@@ -227,7 +227,7 @@ internal sealed class RaftClusterTests
     [Test]
     public async Task Rule09_A_follower_confirms_nothing()
     {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(3);
         int leader = await group.WaitForLeaderAsync();
         Term term = group.Group(leader).Status.Term;
         for (int replica = 0; replica < 3; replica++)
@@ -364,15 +364,16 @@ internal sealed class RaftClusterTests
     {
         // An error while a candidate increments its term leaves DotNext in a state that votes, never stands for election, and raises no
         // event.
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(3);
         int leader = await group.WaitForLeaderAsync();
         int dead = (leader + 1) % 3;
         group.Log(dead).RefuseHardState = new OperationCanceledException("nobody cancels this");
-        await group.KillAsync(leader);
         group.Hub.Before = (from, _, message) => from != DotNextHarness.NodeOf(dead)
             && RaftMessage.TryReadHeader(message.Span, out RaftHeader header) && header.Kind is RaftMessageKind.PreVote
             ? ValueTask.FromException(new IOException("only one may stand"))
             : default;
+        await group.KillAsync(leader);
+        group.Hasten();
         await group.WaitUntilAsync(() => group.Group(dead).Status.Role == RaftRole.Stopped, "the dead replica to be found");
         Assert.That(group.Group(dead).Status.Fault, Is.Not.Null);
         group.Hub.Before = null;

@@ -12,10 +12,13 @@ internal abstract class RaftGroupConformance
     /// <summary>Opens a new group of <paramref name="count"/> replicas.</summary>
     protected abstract ValueTask<RaftGroupHarness> CreateAsync(int count);
 
+    /// <summary>Opens a group for a test that wants no election, also on a busy machine.</summary>
+    protected virtual ValueTask<RaftGroupHarness> CreateSteadyAsync(int count) => CreateAsync(count);
+
     [Test]
     public async Task Three_replicas_elect_one_leader()
     {
-        await using RaftGroupHarness group = await CreateAsync(3);
+        await using RaftGroupHarness group = await CreateSteadyAsync(3);
         int leader = await group.WaitForLeaderAsync();
         RaftStatus status = group.Group(leader).Status;
         await group.WaitUntilAsync(() => Enumerable.Range(0, 3)
@@ -29,7 +32,7 @@ internal abstract class RaftGroupConformance
     [Test]
     public async Task All_replicas_apply_proposals_in_the_same_order()
     {
-        await using RaftGroupHarness group = await CreateAsync(3);
+        await using RaftGroupHarness group = await CreateSteadyAsync(3);
         LogIndex last = default;
         for (int i = 0; i < 50; i++)
             (last, _) = await group.ProposeAsync($"c{i}");
@@ -162,9 +165,10 @@ internal abstract class RaftGroupConformance
     public async Task R04_A_leader_has_its_lease_and_an_isolated_one_loses_it_before_another_is_elected()
     {
         await using RaftGroupHarness group = await CreateAsync(3);
-        int leader = await group.WaitForLeaderAsync();
-        Term term = group.Group(leader).Status.Term;
-        await group.WaitUntilAsync(() => group.Group(leader).HasLease(term), "the lease");
+        int leader = 0;
+        Term term = default;
+        await group.WaitUntilAsync(
+            () => Enumerable.Range(0, 3).Any(each => group.Group(leader = each).HasLease(term = group.Group(each).Status.Term)), "a lease");
         Assert.That(group.Group(leader).HasLease(new Term(term.Value - 1)), Is.False);
         Assert.That(
             Enumerable.Range(0, 3).Where(replica => replica != leader).Any(replica => group.Group(replica).HasLease(term)), Is.False);
@@ -187,7 +191,7 @@ internal abstract class RaftGroupConformance
     [Test]
     public async Task A_read_barrier_is_confirmed_for_the_leader_of_the_term_only()
     {
-        await using RaftGroupHarness group = await CreateAsync(3);
+        await using RaftGroupHarness group = await CreateSteadyAsync(3);
         LogIndex written = await group.WriteAsync("one");
         int leader = await group.WaitForLeaderAsync();
         Term term = group.Group(leader).Status.Term;
@@ -214,7 +218,7 @@ internal abstract class RaftGroupConformance
     [Test]
     public async Task Leadership_is_transferred_to_the_chosen_replica()
     {
-        await using RaftGroupHarness group = await CreateAsync(3);
+        await using RaftGroupHarness group = await CreateSteadyAsync(3);
         await group.WriteAsync("before");
         int leader = 0, target = 0;
         Term term = default;

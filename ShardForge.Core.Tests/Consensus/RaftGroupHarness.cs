@@ -14,6 +14,9 @@ namespace ShardForge.Tests.Consensus;
 /// </remarks>
 internal abstract class RaftGroupHarness : IAsyncDisposable
 {
+    /// <summary>The slack in the election timeouts of a group that must keep its leader on a busy machine.</summary>
+    public static TimeSpan SteadySlack => TimeSpan.FromSeconds(1);
+
     /// <summary>The number of replicas.</summary>
     public abstract int Count { get; }
 

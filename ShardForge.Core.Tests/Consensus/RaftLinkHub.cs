@@ -10,6 +10,9 @@ internal sealed class RaftLinkHub
     private readonly ConcurrentDictionary<string, IRaftLinkHandler> _handlers = new();
     private readonly ConcurrentDictionary<(string From, string To), LinkFault> _faults = new();
 
+    // A connection ends with its process, so a message that was sent before a node's restart must not arrive after it.
+    private readonly ConcurrentDictionary<string, int> _restarts = new();
+
     /// <summary>Called with sender, receiver and message before delivery. Delivery waits for the returned task.</summary>
     public Func<string, string, ReadOnlyMemory<byte>, ValueTask>? Before { get; set; }
 
@@ -49,6 +52,10 @@ internal sealed class RaftLinkHub
 
     private LinkFault FaultOf(string from, string to) => _faults.GetValueOrDefault((from, to));
 
+    private IRaftLinkHandler? FindReceiver(string from, string to, int restarts) =>
+        _handlers.ContainsKey(from) && _handlers.TryGetValue(to, out IRaftLinkHandler? handler) && _restarts[to] == restarts
+            ? handler : null;
+
     private sealed class Link(RaftLinkHub hub, string nodeId) : IRaftLink
     {
         private readonly Dictionary<string, Task> _sending = [];        // the last one to each target
@@ -63,16 +70,20 @@ internal sealed class RaftLinkHub
 
         private async Task SendAfterAsync(Task before, string target, PeerBuffer message)
         {
+            int restarts = hub._restarts.GetValueOrDefault(target);
             await before.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing | ConfigureAwaitOptions.ForceYielding);
             using PeerBuffer sent = message;
             if (hub.Before is { } look)
                 await look(nodeId, target, sent.Memory);
-            if (hub.FaultOf(nodeId, target) == LinkFault.None && hub._handlers.ContainsKey(nodeId)
-                && hub._handlers.TryGetValue(target, out IRaftLinkHandler? handler))
-                handler.Take(nodeId, sent.Memory);
+            if (hub.FaultOf(nodeId, target) == LinkFault.None)
+                hub.FindReceiver(nodeId, target, restarts)?.Take(nodeId, sent.Memory);
         }
 
-        public void Register(IRaftLinkHandler handler) => hub._handlers[nodeId] = handler;
+        public void Register(IRaftLinkHandler handler)
+        {
+            hub._restarts.AddOrUpdate(nodeId, 0, static (_, restarts) => restarts + 1);
+            hub._handlers[nodeId] = handler;
+        }
 
         public async ValueTask<PeerBuffer> RequestAsync(
             string target, PeerBuffer message, bool bulk, TimeSpan limit, CancellationToken cancellationToken)
@@ -92,12 +103,13 @@ internal sealed class RaftLinkHub
 
         private async Task<PeerBuffer> ExchangeAsync(string target, PeerBuffer message)
         {
+            int restarts = hub._restarts.GetValueOrDefault(target);
             await Task.Yield();
             using PeerBuffer sent = message;
             await MeetAsync(hub.FaultOf(nodeId, target), target);
             if (hub.Before is { } before)
                 await before(nodeId, target, sent.Memory);
-            if (!hub._handlers.TryGetValue(nodeId, out _) || !hub._handlers.TryGetValue(target, out IRaftLinkHandler? handler))
+            if (hub.FindReceiver(nodeId, target, restarts) is not { } handler)
                 throw new PeerUnavailableException(PeerFailure.NotConnected, mayHaveLeft: false, $"{target} is not there.");
             PeerBuffer answer = await handler.HandleAsync(nodeId, sent.Memory, CancellationToken.None);
             if (hub.After is { } after)

@@ -14,7 +14,7 @@ internal sealed class RaftMembershipTests
     [Test]
     public async Task One_replica_grows_to_three_during_writes()
     {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, members: 1);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(3, members: 1);
         await group.WriteAsync("alone");
         for (int added = 1; added < 3; added++)
         {
@@ -28,6 +28,7 @@ internal sealed class RaftMembershipTests
         Assert.That(group.Group(0).Status.Members, Has.Count.EqualTo(3));
         await group.WaitUntilAsync(() => group.Group(2).Status.Members.Count == 3, "the last one to know all");
         // The group that started with one replica now survives the loss of one.
+        group.Hasten();
         await group.KillAsync(0);
         await group.WaitForAppliedAsync(await group.WriteAsync("without the first"));
         await group.RestartAsync(0);
@@ -38,7 +39,7 @@ internal sealed class RaftMembershipTests
     [Test]
     public async Task A_learner_starts_from_a_snapshot_and_not_from_the_log()
     {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(4, members: 3);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(4, members: 3);
         int leader = await group.WaitForLeaderAsync();
         for (int i = 0; i < 20; i++)
             await group.WriteAsync($"entry {i}");
@@ -110,18 +111,20 @@ internal sealed class RaftMembershipTests
     [Test]
     public async Task R39_A_removed_member_disturbs_nobody_and_is_not_counted()
     {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(3);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(3);
         int leader = await group.WaitForLeaderAsync();
         int gone = (leader + 1) % 3, left = (leader + 2) % 3;
         await group.WriteAsync("all");
         Assert.That(await ChangeAsync(group, leader, gone, MemberChange.Remove), Is.True);
         Term term = group.Group(leader).Status.Term;
+        group.Node(gone).Slack = TimeSpan.Zero;
         await group.WaitElectionAsync();
         await group.WaitElectionAsync();
         Assert.That(group.Group(leader).Status.Term, Is.EqualTo(term), group.Describe());
         Assert.That(group.Group(gone).Status.IsLeader, Is.False);
         await group.WaitForAppliedAsync(await group.WriteAsync("two"), leader, left);
         // A majority is now two of two. The removed replica does not count.
+        group.Hasten();
         await group.KillAsync(left);
         await group.WaitUntilAsync(() => !group.Group(leader).Status.IsLeader, "the leader without a majority to step down");
         await group.RestartAsync(left);
@@ -131,7 +134,7 @@ internal sealed class RaftMembershipTests
     [Test]
     public async Task R39_A_shrink_to_one_is_led_in_a_new_term_after_a_restart()
     {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(2);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(2);
         int leader = await group.WaitForLeaderAsync();
         Assert.That(await ChangeAsync(group, leader, 1 - leader, MemberChange.Remove), Is.True);
         await group.KillAsync(1 - leader);
@@ -175,7 +178,7 @@ internal sealed class RaftMembershipTests
     [Test]
     public async Task A_leader_is_not_removed_and_membership_changes_run_one_at_a_time()
     {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(4, members: 3);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(4, members: 3);
         int leader = await group.WaitForLeaderAsync();
         Assert.That(await ChangeAsync(group, leader, leader, MemberChange.Remove), Is.False);
         using CancellationTokenSource stop = new();
@@ -193,7 +196,7 @@ internal sealed class RaftMembershipTests
     [Test]
     public async Task A_new_member_gets_the_vote_of_a_replica_that_does_not_know_it_yet()
     {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(4, members: 3);
+        await using DotNextHarness group = await DotNextHarness.CreateSteadyAsync(4, members: 3);
         int leader = await group.WaitForLeaderAsync();
         int behind = (leader + 1) % 3, other = (leader + 2) % 3;
         await group.OpenAsync(3, new RaftGroupOptions { IsNew = true });
@@ -209,6 +212,7 @@ internal sealed class RaftMembershipTests
         await group.ProposeAsync("only the newcomer has it");
         await group.WaitUntilAsync(() => group.Log(3).LastIndex == group.Log(leader).LastIndex, "the newcomer to have it");
         await group.KillAsync(leader);
+        group.Hasten();
         group.Heal();
 
         await group.WaitUntilAsync(() => group.Group(3).Status.IsLeader, "the newcomer to lead");

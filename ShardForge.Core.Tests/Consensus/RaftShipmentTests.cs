@@ -388,7 +388,7 @@ internal sealed class RaftShipmentTests
                 last = await group.WriteAsync($"round {round} entry {i}");
             await group.WaitForAppliedAsync(last, 0, 1);
             group.Group(0).ReleaseLog(last);
-            Assert.That(group.Log(0).CompactedIndex.Value, Is.GreaterThan(last.Value - 100), "the log is cut");
+            await group.WaitUntilAsync(() => group.Log(0).CompactedIndex.Value > last.Value - 100, "the log to be cut");
             Assert.That(await group.Group(0).ConfirmLeadershipAsync(term, CancellationToken.None), Is.Not.Null, group.Describe());
         }
 

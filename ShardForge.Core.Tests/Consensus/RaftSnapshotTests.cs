@@ -19,9 +19,10 @@ internal sealed class RaftSnapshotTests
         int first = await group.WaitForLeaderAsync(), away = (first + 1) % 3, other = (first + 2) % 3;
         await group.WaitForAppliedAsync(await WriteManyAsync(group, 50));
         await group.WaitForAppliedAsync(await WriteManyAsync(group, 5));
-        await CompactAsync(group, first, other);
+        await CompactAsync(group, first, other, past: default(LogIndex));
         await group.KillAsync(away);
         await WriteManyAsync(group, 5);
+        group.Hasten();
 
         // The new leader knows nothing of the replica, whose state machine has flushed nothing.
         await group.KillAsync(first);
@@ -38,9 +39,7 @@ internal sealed class RaftSnapshotTests
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 100);
         int leader = await group.WaitForLeaderAsync();
         int away = (leader + 1) % 3;
-        await group.KillAsync(away);
-        LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3);
+        LogIndex last = await LeaveBehindAsync(group, leader, away);
         Assert.That(group.Log(leader).CompactedIndex.Value, Is.GreaterThan(20));
         await group.RestartAsync(away);
         await group.WaitForAppliedAsync(last, away);
@@ -70,10 +69,8 @@ internal sealed class RaftSnapshotTests
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 100);
         int leader = await group.WaitForLeaderAsync();
-        int away = (leader + 1) % 3, other = (leader + 2) % 3;
-        await group.KillAsync(away);
-        LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, other);
+        int away = (leader + 1) % 3;
+        LogIndex last = await LeaveBehindAsync(group, leader, away);
         TaskCompletionSource begun = new(TaskCreationOptions.RunContinuationsAsynchronously), goOn = new(TaskCreationOptions.RunContinuationsAsynchronously);
         group.Machine(leader).OnSnapshot = () =>
         {
@@ -99,9 +96,7 @@ internal sealed class RaftSnapshotTests
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 100);
         int leader = await group.WaitForLeaderAsync(), away = (leader + 1) % 3;
-        await group.KillAsync(away);
-        LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3);
+        LogIndex last = await LeaveBehindAsync(group, leader, away);
         TaskCompletionSource begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
         TaskCompletionSource goOn = new(TaskCreationOptions.RunContinuationsAsynchronously);
         group.Machine(leader).OnSnapshot = () =>
@@ -127,9 +122,7 @@ internal sealed class RaftSnapshotTests
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 64);
         int leader = await group.WaitForLeaderAsync();
         int away = (leader + 1) % 3;
-        await group.KillAsync(away);
-        await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3);
+        await LeaveBehindAsync(group, leader, away);
         TaskCompletionSource go = new();
         int chunks = 0;
         group.Hub.Before = (_, _, message) =>
@@ -139,6 +132,7 @@ internal sealed class RaftSnapshotTests
                 : default;
         await group.RestartAsync(away);
         await group.WaitUntilAsync(() => Volatile.Read(ref chunks) >= 2, "the snapshot to be on its way");
+        group.Node(away).Slack = TimeSpan.Zero;
         Term term = group.Group(leader).Status.Term;
         LogIndex last = await WriteManyAsync(group, 50);
         // The entries that the follower needs next are retained, although the state machine has released them.
@@ -157,24 +151,28 @@ internal sealed class RaftSnapshotTests
     }
 
     [Test]
-    public async Task A_throttled_snapshot_keeps_its_receiver_aware_of_the_leader()
+    public async Task A_throttled_snapshot_keeps_its_receiver_aware_of_the_leader([Values] bool isSenderBusy)
     {
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 256, snapshotBytesPerSecond: 1024);
         int leader = await group.WaitForLeaderAsync();
         int away = (leader + 1) % 3;
-        await group.KillAsync(away);
-        LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3);
+        LogIndex last = await LeaveBehindAsync(group, leader, away);
+        group.Hasten();
         int signs = 0;
-        group.Hub.Before = (_, _, message) =>
+        group.Hub.Before = (from, _, message) =>
         {
+            if (isSenderBusy && from == DotNextHarness.NodeOf(leader))
+                group.Node(leader).NoteLateness(TimeSpan.FromSeconds(1));
             if (IsEmptyChunk(message))
                 Interlocked.Increment(ref signs);
             return default;
         };
         await group.RestartAsync(away);
         await group.WaitForAppliedAsync(last, away);
-        Assert.That(signs, Is.GreaterThan(0), "a chunk waited for longer than a follower waits for its leader");
+        Assert.That(group.Machine(away).SnapshotsInstalled, Is.EqualTo(1), group.Describe());
+
+        // The first chunk waits for 150 ms, in steps of a quarter of the receiver's election timeout.
+        Assert.That(signs, Is.GreaterThanOrEqualTo(5));
         Assert.That(group.Machine(away).Commands, Has.Count.EqualTo(50));
 
         // An empty chunk ends with its file name, which directly follows the name's length.
@@ -190,9 +188,7 @@ internal sealed class RaftSnapshotTests
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 64);
         int leader = await group.WaitForLeaderAsync();
         int away = (leader + 1) % 3;
-        await group.KillAsync(away);
-        LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3);
+        LogIndex last = await LeaveBehindAsync(group, leader, away);
         int sent = 0, answered = 0;
         group.Hub.Before = (_, _, message) => IsChunk(message) && Interlocked.Increment(ref sent) == 3
             ? throw new PeerUnavailableException(PeerFailure.LinkLost, mayHaveLeft: false, "lost on its way")
@@ -222,9 +218,7 @@ internal sealed class RaftSnapshotTests
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 4096);
         int leader = await group.WaitForLeaderAsync();
         int away = (leader + 1) % 3;
-        await group.KillAsync(away);
-        LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3);
+        LogIndex last = await LeaveBehindAsync(group, leader, away);
         int installs = 0;
         group.Hub.After = (_, _, message, answer) =>
         {
@@ -261,7 +255,7 @@ internal sealed class RaftSnapshotTests
         int away = (leader + 1) % 3;
         await group.KillAsync(away);
         LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3, mustDrop: false);
+        await CompactAsync(group, leader, (leader + 2) % 3);
         await group.RestartAsync(away);
         await group.WaitForAppliedAsync(last, away);
         Assert.That(group.Machine(leader).SnapshotsWritten, Is.Zero);
@@ -280,10 +274,10 @@ internal sealed class RaftSnapshotTests
         await group.WaitForAppliedAsync(await WriteManyAsync(group, 1));
         await group.KillAsync(away);
         LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3, mustDrop: false);
+        await CompactAsync(group, leader, (leader + 2) % 3);
         Assert.That(group.Log(leader).CompactedIndex.Value, Is.LessThan(10), "they are kept for it");
         group.Log(leader).GivenUpIndex = new(40);
-        await CompactAsync(group, leader, (leader + 2) % 3, mustDrop: false);
+        await CompactAsync(group, leader, (leader + 2) % 3);
         Assert.That(group.Log(leader).CompactedIndex, Is.EqualTo(new LogIndex(40)));
         await group.RestartAsync(away);
         await group.WaitForAppliedAsync(last, away);
@@ -297,9 +291,7 @@ internal sealed class RaftSnapshotTests
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 64, pinnedLogBytesMax: 4_000);
         int leader = await group.WaitForLeaderAsync();
         int away = (leader + 1) % 3;
-        await group.KillAsync(away);
-        await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3);
+        await LeaveBehindAsync(group, leader, away);
         TaskCompletionSource go = new();
         int chunks = 0;
         group.Hub.Before = (_, _, message) =>
@@ -326,9 +318,7 @@ internal sealed class RaftSnapshotTests
         await using DotNextHarness group = await CreateAsync(logTailBytesMax: 256, snapshotChunkBytes: 4096);
         int leader = await group.WaitForLeaderAsync();
         int away = (leader + 1) % 3;
-        await group.KillAsync(away);
-        LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3);
+        LogIndex last = await LeaveBehindAsync(group, leader, away);
         InMemoryFileSystem disk = (InMemoryFileSystem)group.Options.FileSystem;
         long capacity = disk.CapacityBytes;
         disk.CapacityBytes = 0;
@@ -347,9 +337,7 @@ internal sealed class RaftSnapshotTests
             logTailBytesMax: 256, snapshotChunkBytes: 4096, hasRoomFor: bytes => bytes <= Volatile.Read(ref room));
         int leader = await group.WaitForLeaderAsync();
         int away = (leader + 1) % 3;
-        await group.KillAsync(away);
-        LogIndex last = await WriteManyAsync(group, 50);
-        await CompactAsync(group, leader, (leader + 2) % 3);
+        LogIndex last = await LeaveBehindAsync(group, leader, away);
         int questions = 0;
         group.Hub.Before = (_, _, message) =>
         {
@@ -368,7 +356,7 @@ internal sealed class RaftSnapshotTests
     private static async Task<DotNextHarness> CreateAsync(long logTailBytesMax, int snapshotChunkBytes, long? snapshotBytesPerSecond = null,
         Func<long, bool>? hasRoomFor = null,
         long pinnedLogBytesMax = long.MaxValue) =>
-        await DotNextHarness.CreateAsync(3, preferredLeader: 0, DotNextHarness.CreateOptions() with
+        await DotNextHarness.CreateSteadyAsync(3, DotNextHarness.CreateOptions() with
         {
             LogTailBytesMax = logTailBytesMax,
             PinnedLogBytesMax = pinnedLogBytesMax,
@@ -386,14 +374,31 @@ internal sealed class RaftSnapshotTests
         return last;
     }
 
-    private static async Task CompactAsync(DotNextHarness group, int leader, int follower, bool mustDrop = true)
+    /// <summary>Kills a follower, writes 50 entries, and compacts the others' logs, so that it needs a snapshot.</summary>
+    private static async Task<LogIndex> LeaveBehindAsync(DotNextHarness group, int leader, int away)
+    {
+        await group.KillAsync(away);
+        LogIndex last = group.Log(away).LastIndex;
+
+        // An append that the leader has read before the first compaction may still be sent, so the second one passes all of it.
+        foreach (int count in (int[])[25, 25])
+        {
+            LogIndex before = last;
+            last = await WriteManyAsync(group, count);
+            await CompactAsync(group, leader, 3 - leader - away, past: before);
+        }
+
+        return last;
+    }
+
+    private static async Task CompactAsync(DotNextHarness group, int leader, int follower, LogIndex? past = null)
     {
         foreach (int replica in (int[])[leader, follower])
         {
             await group.WaitForAppliedAsync(group.Group(leader).CommitIndex, replica);
             group.Group(replica).ReleaseLog(group.Machine(replica).MakeDurable());
-            if (mustDrop)
-                Assert.That(group.Log(replica).CompactedIndex.Value, Is.GreaterThan(0), $"replica {replica}");
+            await group.WaitUntilAsync(
+                () => past is null || group.Log(replica).CompactedIndex > past, $"replica {replica} to compact past {past}");
         }
     }
 }

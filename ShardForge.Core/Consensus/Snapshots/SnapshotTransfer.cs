@@ -139,10 +139,11 @@ internal sealed class SnapshotTransfer(RaftGroup group, RaftPeer peer, RaftSnaps
         return true;
     }
 
-    // While waiting for the rate limiter, send empty chunks, so that the follower knows that the transfer is alive.
+    // While waiting for the rate limiter, send empty chunks, so that the follower knows that the transfer is alive. The step leaves
+    // out this node's slack for overload, because the follower's timeout has not grown.
     private async ValueTask<bool> WaitForPaceAsync(string name, long at, int count)
     {
-        TimeSpan step = group.Node.ElectionTimeoutMin / 4, left = group.Node.SnapshotRate.Take(count, Stopwatch.GetTimestamp());
+        TimeSpan step = group.Node.ElectionTimerRange.Lower / 4, left = group.Node.SnapshotRate.Take(count, Stopwatch.GetTimestamp());
         while (left > TimeSpan.Zero)
         {
             await Task.Delay(left < step ? left : step, _stopping).ConfigureAwait(false);
