@@ -4,6 +4,8 @@ using ShardForge.Backup;
 using ShardForge.Metadata.Formats;
 using ShardForge.Node.Purge;
 using ShardForge.Node.Repair;
+using ShardForge.Replication;
+using ShardForge.Replication.Upkeep;
 using ShardForge.Sql;
 using ShardForge.Storage;
 using ShardForge.Testing;
@@ -273,6 +275,30 @@ public sealed class PurgeTests
         time.Skip(11 * 60);
         await purge.WaitAsync(HealthWaits.Patience);
         Assert.That(StoredBytes.Find(Gone, folder), Is.Empty);
+    }
+
+    // A commit is acknowledged before its record is written, so a purge can begin between the two.
+    [Test]
+    public async Task A_commit_record_counts_for_a_purge_from_its_commit_on_however_late_it_was_written()
+    {
+        await using ShardForgeCluster db = (await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 })).WithLocks();
+        WriteBatch deletes = new();
+        for (int i = 0; i < 20; i++)
+            deletes.Delete($"{Gone}{i}");
+        await db.WriteAsync(deletes);
+        List<ExpiredOperation> records = [];
+        ShardReplica? primary = null;
+        await TestData.UntilAsync(() => (primary = db.Node.Replicas.FirstOrDefault(HasRecord)) is not null, "the record is written");
+
+        Timestamp commit = records[0].Commit;
+        Assert.That(await DeletedKeyRecords.AnyAsync(primary!, db.Node.Client, commit.Previous, default), Is.False);
+        Assert.That(await DeletedKeyRecords.AnyAsync(primary!, db.Node.Client, commit, default), Is.True);
+
+        bool HasRecord(ShardReplica replica)
+        {
+            replica.FindExpiredOperations(Timestamp.Max, after: null, int.MaxValue, records);
+            return records.Count > 0;
+        }
     }
 
     [Test]

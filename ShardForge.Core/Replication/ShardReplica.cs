@@ -499,8 +499,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public long RecordCount => _ended.RecordCount;
 
     /// <summary>Finds rollback marks and decisions older than the horizon; see <see cref="OperationSweep.FindExpired"/>.</summary>
-    public byte[]? FindExpiredOperations(Timestamp before, byte[]? after, int entriesMax, List<ExpiredOperation> expired) =>
-        _operations.FindExpired(before, after, entriesMax, expired);
+    public byte[]? FindExpiredOperations(
+        Timestamp before, byte[]? after, int entriesMax, List<ExpiredOperation> expired, Timestamp commitsUpTo = default) =>
+        _operations.FindExpired(before, after, entriesMax, expired, commitsUpTo);
 
     /// <summary>Removes rollback marks and decisions, if this replica leads.</summary>
     public ValueTask RemoveOperationsAsync(IReadOnlyList<byte[]> engineKeys, CancellationToken cancellationToken) =>

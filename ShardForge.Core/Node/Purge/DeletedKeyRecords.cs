@@ -16,7 +16,8 @@ internal static class DeletedKeyRecords
     /// <summary>With more keys than this, waiting for the horizon is cheaper than reading them.</summary>
     private const int KeysMax = 10_000;
 
-    /// <summary>Whether a replica may have such a record from before a timestamp.</summary>
+    /// <summary>Whether a replica may have such a record from before a timestamp, or of a commit up to it.</summary>
+    /// <remarks>A commit is acknowledged before its record is written, so the record of an earlier commit can have a later time.</remarks>
     public static async Task<bool> AnyAsync(ShardReplica replica, StoreClient client, Timestamp before, CancellationToken cancellationToken)
     {
         List<byte[]> keys = [];
@@ -25,7 +26,7 @@ internal static class DeletedKeyRecords
         {
             cancellationToken.ThrowIfCancellationRequested();
             List<ExpiredOperation> records = [];
-            from = replica.FindExpiredOperations(before, from, RecordsAtOnce, records);
+            from = replica.FindExpiredOperations(before, from, RecordsAtOnce, records, commitsUpTo: before);
             keys.AddRange(records.SelectMany(static record => record.Others.Append(UserKeyOf(record.EngineKey))).Where(IsOfUser));
             if (keys.Count > KeysMax)
                 return true;

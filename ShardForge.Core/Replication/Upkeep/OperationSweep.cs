@@ -16,8 +16,9 @@ internal sealed class OperationSweep(ReplicaCore core, Proposals proposals, Ende
     /// <param name="after">The engine key to resume at, or null to start at the beginning.</param>
     /// <param name="entriesMax">The number of records to examine.</param>
     /// <param name="expired">Receives the expired records.</param>
+    /// <param name="commitsUpTo">The decisions of commits up to this timestamp are found too, whenever they were written.</param>
     /// <returns>The key to resume at, or null if the end was reached.</returns>
-    public byte[]? FindExpired(Timestamp before, byte[]? after, int entriesMax, List<ExpiredOperation> expired)
+    public byte[]? FindExpired(Timestamp before, byte[]? after, int entriesMax, List<ExpiredOperation> expired, Timestamp commitsUpTo)
     {
         if ((_hasSeenNone && ended.RecordCount == 0) || !TryEnterEngine(out EngineHandle? engine))
             return null;
@@ -32,7 +33,8 @@ internal sealed class OperationSweep(ReplicaCore core, Proposals proposals, Ende
                 if (i == entriesMax)
                     return iterator.Key.ToArray();
                 OperationRecord record = OperationRecord.Read(iterator.Value);
-                if (record.Written >= before || shape.HidesEngineKey(iterator.Key))
+                bool isOld = record.Written < before || (record.IsCommitted && record.Timestamp <= commitsUpTo);
+                if (!isOld || shape.HidesEngineKey(iterator.Key))
                     continue;
                 ReadOnlySpan<byte> key = iterator.Key;
                 OperationId id = new(BinaryPrimitives.ReadUInt64BigEndian(key[^16..]), BinaryPrimitives.ReadUInt64BigEndian(key[^8..]));
