@@ -98,6 +98,24 @@ public sealed class MembershipTests
         Assert.That(cluster[1].GetStatus().Nodes.Select(static node => node.NodeId), Does.Not.Contain("node-1"));
     }
 
+    [Category("Slow")]
+    [Test]
+    public async Task A_node_that_removes_itself_learns_the_end_although_every_answer_was_lost()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 4, ShardCount = 1 });
+        await UntilAsync(() => cluster[3].GetStatus().Nodes.All(static node => node.IsLocal || node.IsConnected), "it reaches all");
+        await cluster[3].PutAsync(Bytes("k"), Bytes("v"));
+        for (int other = 0; other < 3; other++)
+            cluster.BlockLink(other, 3);
+        Task removal = cluster[3].RemoveNodeAsync("node-4");
+        await UntilAsync(() => cluster[0].GetStatus().Nodes.All(static node => node.NodeId != "node-4"), "it is removed");
+
+        // The node gives up on the answers that are held up, and no peer takes its requests any more.
+        await Task.Delay(TimeSpan.FromSeconds(2));
+        cluster.Heal();
+        await removal.WaitAsync(TimeSpan.FromSeconds(30));
+    }
+
     [Test]
     public async Task An_impossible_removal_is_refused()
     {

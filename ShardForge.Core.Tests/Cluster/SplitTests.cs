@@ -48,6 +48,25 @@ public sealed class SplitTests
     }
 
     [Category("Slow")]
+    [Test]
+    public async Task A_split_that_ends_before_its_caller_hears_of_it_is_not_made_again()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 3 });
+        int caller = Enumerable.Range(0, 3).MinBy(node => cluster[node].NodeId == cluster[0].GetStatus().Metadata!.LeaderNodeId);
+        ShardGroupStatus shard = cluster[caller].GetStatus().Shards.MaxBy(each => each.LeaderNodeId == cluster[caller].NodeId)!;
+
+        // The command leaves, but no answer arrives before the caller has given up on it. The other nodes split the shard meanwhile.
+        Task<int> split = cluster[caller].SplitShardAsync(shard.ShardId);
+        cluster.BlockLink((caller + 1) % 3, caller);
+        cluster.BlockLink((caller + 2) % 3, caller);
+        await Task.Delay(TimeSpan.FromSeconds(3));
+        cluster.Heal();
+
+        Assert.That(await split.WaitAsync(s_splitLimit), Is.EqualTo(4));
+        Assert.That(cluster[caller].GetStatus().Shards, Has.Count.EqualTo(4));
+    }
+
+    [Category("Slow")]
     [TestCaseSource(nameof(Engines))]
     public async Task Both_halves_of_a_split_recover_after_all_nodes_were_killed(string engine)
     {

@@ -281,6 +281,10 @@ internal sealed class MetadataService : IAsyncDisposable
     public ValueTask<MetadataOutcome> ProposeAsync(MetadataCommand command, CancellationToken cancellationToken) =>
         _client.ProposeAsync(command, cancellationToken);
 
+    /// <inheritdoc cref="MetadataClient.ProposeCountingAsync"/>
+    public ValueTask<(MetadataOutcome Outcome, int Attempts)> ProposeCountingAsync(
+        MetadataCommand command, CancellationToken cancellationToken) => _client.ProposeCountingAsync(command, cancellationToken);
+
     /// <inheritdoc cref="NodeRegistration.RaiseFeatureLevelAsync"/>
     public ValueTask<bool> RaiseFeatureLevelAsync(int level, CancellationToken cancellationToken) =>
         _registration.RaiseFeatureLevelAsync(level, cancellationToken);

@@ -28,7 +28,7 @@ internal sealed class NodeRemoval(NodeCore core)
         {
             await core.Metadata.Formed.WaitAsync(either.Token).ConfigureAwait(false);
             await CheckRemovalAsync(nodeId, either.Token).ConfigureAwait(false);
-            MetadataOutcome outcome = await core.Metadata.ProposeAsync(new LeaveNodeCommand(nodeId), either.Token).ConfigureAwait(false);
+            MetadataOutcome outcome = await LeaveAsync(nodeId, either.Token).ConfigureAwait(false);
             switch (outcome)
             {
                 case MetadataOutcome.Ok:
@@ -57,6 +57,26 @@ internal sealed class NodeRemoval(NodeCore core)
         {
             either.ThrowUnlessOutOfTime(error, DescribeRemoval(nodeId));
             throw;
+        }
+    }
+
+    // No peer answers a node that has been removed, so it would repeat the command for ever if the first answer was lost.
+    private async Task<MetadataOutcome> LeaveAsync(string nodeId, CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource end = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        Task<MetadataOutcome> leave = core.Metadata.ProposeAsync(new LeaveNodeCommand(nodeId), end.Token).AsTask();
+        await Task.WhenAny(leave, core.Metadata.WaitForAsync(_ => core.Metadata.Rejection is not null, end.Token).AsTask())
+            .ConfigureAwait(false);
+        await end.CancelAsync().ConfigureAwait(false);
+        try
+        {
+            return await leave.ConfigureAwait(false);
+        }
+        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+        {
+            if (!core.IsThisNode(nodeId))
+                core.ThrowIfRejected();
+            return MetadataOutcome.Ok;
         }
     }
 

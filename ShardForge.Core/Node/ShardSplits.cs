@@ -69,13 +69,17 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
         ShardId shard = shardId > 0 ? new(shardId) : throw NoSuchShard(shardId);
         using Deadline deadline = core.StartDeadline(cancellationToken);
         string lastWords = "the cluster is not formed";
+        SplitShardCommand? sent = null;     // a command that may have been applied
         try
         {
             await core.BroughtUp.WaitAsync(deadline.Token).ConfigureAwait(false);
             core.ThrowIfRejected();
             while (true)
             {
+                // A command that was repeated after a lost answer is outdated once its own split has ended.
                 ClusterState state = core.Metadata.State;
+                if (sent is not null && ChildOf(state, sent) is { } child)
+                    return child;
                 if (state.FindShard(shard) is not { } info)
                 {
                     // This node may not know the shard yet, so ask the metadata group.
@@ -92,15 +96,19 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
                 lastWords = $"shard {shard} has no leader that answers";
                 await router.ReadAsync(new PingRequest(), (_, map) => map.Find(shard), deadline).ConfigureAwait(false);
                 lastWords = "the metadata group's leader does not answer";
-                MetadataOutcome outcome = await core.Metadata.ProposeAsync(new SplitShardCommand(shard, info.Epoch, at), deadline.Token)
-                    .ConfigureAwait(false);
+                SplitShardCommand? earlier = sent;
+                SplitShardCommand command = sent = new(shard, info.Epoch, at);
+                (MetadataOutcome outcome, int attempts) =
+                    await core.Metadata.ProposeCountingAsync(command, deadline.Token).ConfigureAwait(false);
+                if (outcome != MetadataOutcome.Ok && attempts == 1)
+                    sent = earlier;
                 switch (outcome)
                 {
                     case MetadataOutcome.Ok:
                         lastWords = "this node has not received the new metadata";
-                        state = await core.Metadata.WaitForAsync(state => ChildOf(state, shard, info.Epoch, at) is not null, deadline.Token)
+                        await core.Metadata.WaitForAsync(state => ChildOf(state, command) is not null, deadline.Token)
                             .ConfigureAwait(false);
-                        return ChildOf(state, shard, info.Epoch, at)!.Value;
+                        break;
                     case MetadataOutcome.CannotSplit:
                         throw new LimitExceededException(
                             "Shards", MetadataImage.ShardsMax, state.Shards.Count, $"The cluster has {state.Shards.Count:N0} shards, and "
@@ -119,7 +127,8 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
         {
             deadline.ThrowUnlessOutOfTime(error);
             throw new ShardUnavailableException(
-                $"The split was not recorded within {deadline.Limit.TotalSeconds:0.###} s: {lastWords}. It may still be; ask again.",
+                $"The split was not recorded within {deadline.Limit.TotalSeconds:0.###} s: {lastWords}. "
+                + (sent is null ? "Nothing was changed." : "It may still be carried out, so look at the shards before you ask again."),
                 error);
         }
     }
@@ -147,13 +156,13 @@ internal sealed class ShardSplits(NodeCore core, ShardMaps maps, OpenReplicas re
     }
 
     /// <summary>The child shard that a split has created or will create, or null if the state does not contain the split yet.</summary>
-    private static ShardId? ChildOf(ClusterState state, ShardId shard, Epoch epoch, Slot at)
+    private static ShardId? ChildOf(ClusterState state, SplitShardCommand command)
     {
-        if (state.FindShard(shard) is not { } parent)
+        if (state.FindShard(command.Shard) is not { } parent)
             return null;
-        if (parent.Epoch == epoch)
-            return parent.Split is { } split && split.At == at ? split.Child : null;
-        return state.ShardOf(at).Shard;
+        if (parent.Epoch == command.Epoch)
+            return parent.Split is { } split && split.At == command.At ? split.Child : null;
+        return state.ShardOf(command.At) is var owner && owner.Slots.First == command.At.Value ? owner.Shard : null;
     }
 
     /// <summary>Waits for a recorded split to complete. There is no timeout as long as the shard's leader keeps answering.</summary>

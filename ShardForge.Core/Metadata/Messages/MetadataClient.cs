@@ -61,13 +61,18 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
     }
 
     /// <summary>Has the metadata group apply a command, retrying until the token is cancelled. Commands are idempotent.</summary>
-    public async ValueTask<MetadataOutcome> ProposeAsync(MetadataCommand command, CancellationToken cancellationToken)
+    public async ValueTask<MetadataOutcome> ProposeAsync(MetadataCommand command, CancellationToken cancellationToken) =>
+        (await ProposeCountingAsync(command, cancellationToken).ConfigureAwait(false)).Outcome;
+
+    /// <summary>Like <see cref="ProposeAsync"/>, but counts the attempts. Each one before the last may have been applied too.</summary>
+    public async ValueTask<(MetadataOutcome Outcome, int Attempts)> ProposeCountingAsync(
+        MetadataCommand command, CancellationToken cancellationToken)
     {
         for (int failures = 1; ; failures++)
         {
             cancellationToken.ThrowIfCancellationRequested();
             if (await TryProposeAsync(command, cancellationToken).ConfigureAwait(false) is { } outcome)
-                return outcome;
+                return (outcome, failures);
             await PauseAsync(Backoff.After(failures), cancellationToken).ConfigureAwait(false);
         }
     }
