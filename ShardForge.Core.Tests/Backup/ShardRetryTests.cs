@@ -48,10 +48,19 @@ public sealed class ShardRetryTests
     public async Task A_lasting_outage_fails_a_backup_and_leaves_none_listed()
     {
         await using StubShards shards = OneShard();
-        shards.Answer = static call => call.Request is ScanRequest ? throw new ShardUnavailableException("No leader.") : null;
+        TaskCompletionSource scanned = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        shards.Answer = call =>
+        {
+            if (call.Request is not ScanRequest)
+                return null;
+            scanned.TrySetResult();
+            throw new ShardUnavailableException("No leader.");
+        };
         WrittenChain chain = new();
         BackupJob job = new(shards.Client, chain, new BackupOptions { Chain = "c" }, new BackupSource(Ours, "", 1));
-        await Assert.ThatAsync(() => FinishAsync(shards, job.RunAsync(default)), Throws.TypeOf<ShardUnavailableException>());
+        Task running = job.RunAsync(default);
+        await scanned.Task.WaitAsync(StubShards.Limit);
+        await Assert.ThatAsync(() => FinishAsync(shards, running), Throws.TypeOf<ShardUnavailableException>());
         Assert.That(await chain.ListedAsync(), Is.Empty);
     }
 

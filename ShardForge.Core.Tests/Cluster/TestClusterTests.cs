@@ -29,9 +29,9 @@ public sealed class TestClusterTests
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 6 });
 
-        string?[] leaders = [.. cluster[0].GetStatus().Shards.Select(static shard => shard.LeaderNodeId)];
-
-        Assert.That(leaders.Distinct().Count(), Is.EqualTo(3), string.Join(", ", leaders));
+        await TestData.UntilAsync(
+            () => cluster[0].GetStatus().Shards.Select(static shard => shard.LeaderNodeId).OfType<string>().Distinct().Count() == 3,
+            "each node leads a shard");
     }
 
     [Test]

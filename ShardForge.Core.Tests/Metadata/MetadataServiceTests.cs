@@ -143,7 +143,7 @@ internal sealed class MetadataServiceTests
         Assert.That(nodes["n4"].Replica, Is.Null);
         await ProposeAsync(nodes["n4"], States.Register("n9", 99, 1, FeatureLevels.Supported));
         await MetadataNodes.WaitAsync(
-            () => nodes.Services.All(static service => service.State.FindNode("n9") is not null), "the change on every node");
+            () => nodes.Services.All(static service => service.Current?.FindNode("n9") is not null), "the change on every node");
     }
 
     [Test]
@@ -177,7 +177,7 @@ internal sealed class MetadataServiceTests
         await StartThreeAsync(nodes);
         Assert.That(await NextAsync(nodes["n3"]), Is.GreaterThan(before));
         await MetadataNodes.WaitAsync(
-            () => nodes.Services.All(static service => service.State.FindNode("n9") is not null), "the state of before on every node");
+            () => nodes.Services.All(static service => service.Current?.FindNode("n9") is not null), "the state of before on every node");
     }
 
     [Test]
@@ -225,7 +225,7 @@ internal sealed class MetadataServiceTests
         Assert.That(state.ReplicasOn("n7"), Is.Empty);
         await NextAsync(joining);
         await MetadataNodes.WaitAsync(
-            () => nodes.Services.All(static service => service.State.FindNode("n7") is not null), "the new node on every node");
+            () => nodes.Services.All(static service => service.Current?.FindNode("n7") is not null), "the new node on every node");
 
         await nodes.StopAsync(7);
         MetadataService again = await nodes.StartAsync(7);
@@ -289,7 +289,7 @@ internal sealed class MetadataServiceTests
 
         Assert.That(nodes["n1"].State.FeatureLevel, Is.EqualTo(6));
         Assert.That(await nodes["n2"].RaiseFeatureLevelAsync(7, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.True);
-        await MetadataNodes.WaitAsync(() => nodes.Services.All(static service => service.State.FeatureLevel == 7), "the level");
+        await MetadataNodes.WaitAsync(() => nodes.Services.All(static service => service.Current?.FeatureLevel == 7), "the level");
     }
 
     [Test]

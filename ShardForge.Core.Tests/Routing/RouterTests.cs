@@ -98,10 +98,12 @@ public sealed class RouterTests
     [Test]
     public void A_write_that_may_have_been_sent_has_an_unknown_outcome_at_the_deadline()
     {
-        FakeCluster cluster = new()
+        FakeTimeProvider time = new();
+        FakeCluster cluster = new() { Time = time };
+        cluster.OnSend = (_, _) =>
         {
-            Limit = TimeSpan.FromMilliseconds(50),
-            OnSend = static (_, _) => throw new ShardLinkException("no answer", mayHaveLeft: true),
+            time.Advance(cluster.Limit);
+            throw new ShardLinkException("no answer", mayHaveLeft: true);
         };
 
         OutcomeUnknownException? error = Assert.ThrowsAsync<OutcomeUnknownException>(cluster.PutAsync);

@@ -181,7 +181,7 @@ internal sealed class CaughtAnomalyTests
         {
             // Because the transaction has a read, only its own decision can commit it.
             await new ShardCommit(world.Context, world.Spec(new(100), (x, "a"), (y, "a")) with { ReadKeys = [world.Key(1, 5)] }).RunAsync(
-                TimeSpan.FromMilliseconds(300), CancellationToken.None);
+                TwoShards.ShortLimit, CancellationToken.None);
             writer.Committed();
         }
         catch (ShardForgeException error) when (error.IsTransient)
@@ -209,7 +209,7 @@ internal sealed class CaughtAnomalyTests
         CommitSpec younger = world.Spec(new(20), (x, "younger"), (y, "younger")) with { Id = new(9, 3), Start = null };
         world.OnRequest = request => request.Request is WriteRequest { Step: WriteStep.Prewrite } prewrite
             && (prewrite.Id.Low == 2) == (request.Shard.Value == 2) ? both.Task : Task.CompletedTask;
-        TimeSpan limit = keepsTheRule ? s_limit : TimeSpan.FromMilliseconds(500);
+        TimeSpan limit = keepsTheRule ? s_limit : TwoShards.ShortLimit;
         Task<Timestamp> first = new ShardCommit(world.Context, older).RunAsync(limit, CancellationToken.None).AsTask(),
             second = new ShardCommit(world.Context, younger).RunAsync(limit, CancellationToken.None).AsTask();
         await UntilAsync(() => world.Locks(1).Count == 1 && world.Locks(2).Count == 1, "each holds a key");

@@ -313,7 +313,7 @@ internal sealed class ShardCommitTests
         };
         ShardForgeException? error = Assert.CatchAsync<ShardForgeException>(async () =>
             await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(
-                TimeSpan.FromMilliseconds(200), CancellationToken.None));
+                TwoShards.ShortLimit, CancellationToken.None));
         world.OnRequest = null;
         string? first = await world.GetAsync(world.Context, world.Key(1)), second = await world.GetAsync(world.Context, world.Key(2));
         Assert.That(error, Is.InstanceOf<ShardUnavailableException>(), "the primary was reached, so it is known");
@@ -349,7 +349,7 @@ internal sealed class ShardCommitTests
         };
         OutcomeUnknownException? unknown = Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
             await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(
-                TimeSpan.FromMilliseconds(200), CancellationToken.None));
+                TwoShards.ShortLimit, CancellationToken.None));
         world.OnRequest = null;
         bool happened = await unknown!.ResolveAsync();
         Assert.That(await world.GetAsync(world.Context, world.Key(1)), Is.EqualTo(happened ? "a" : null));
@@ -383,7 +383,7 @@ internal sealed class ShardCommitTests
             : Task.CompletedTask;
         Assert.ThrowsAsync<ShardUnavailableException>(async () =>
             await BatchCommit.RunAsync(
-                world.Context, [new(world.Key(1), new byte[1]), new(world.Key(2), new byte[1])], TimeSpan.FromMilliseconds(200),
+                world.Context, [new(world.Key(1), new byte[1]), new(world.Key(2), new byte[1])], TwoShards.ShortLimit,
                 CancellationToken.None));
     }
 

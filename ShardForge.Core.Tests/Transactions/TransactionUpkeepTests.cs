@@ -37,7 +37,7 @@ internal sealed class TransactionUpkeepTests
             _ => Task.CompletedTask,
         };
         Assert.CatchAsync<ShardForgeException>(
-            async () => await new ShardCommit(dead, left).RunAsync(TimeSpan.FromMilliseconds(200), CancellationToken.None));
+            async () => await new ShardCommit(dead, left).RunAsync(TwoShards.ShortLimit, CancellationToken.None));
         await UntilAsync(() => world.Locks(1).Count == 1, "its lock is there");
         world.OnRequest = request =>
         {
@@ -266,7 +266,7 @@ internal sealed class TransactionUpkeepTests
             : Task.CompletedTask;
         OutcomeUnknownException? unknown = Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
             await world.Commit(world.Oracle.Take(), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(
-                TimeSpan.FromMilliseconds(100), CancellationToken.None));
+                TwoShards.ShortLimit, CancellationToken.None));
         world.OnRequest = static request => request.Request is WriteRequest
             ? Task.FromException(new ObjectDisposedException("what goes on behind the call"))
             : Task.CompletedTask;

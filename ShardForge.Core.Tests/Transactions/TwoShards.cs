@@ -22,6 +22,9 @@ internal sealed class TwoShards : IShardMapSource, ILocalReplicas, IShardLink, I
         Time = time;
     }
 
+    /// <summary>The limit of a call that is meant to run out of time. A busy machine must still send its first requests.</summary>
+    public static TimeSpan ShortLimit => TimeSpan.FromSeconds(1);
+
     public ScriptedShard[] Shards { get; }
 
     public FakeTimeProvider Time { get; }

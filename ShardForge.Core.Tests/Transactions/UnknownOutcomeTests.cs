@@ -248,7 +248,7 @@ internal sealed class UnknownOutcomeTests
         CommitSpec spec = world.Spec(new(100), (world.Key(1), "a"), (world.Key(2), "b")) with { Id = new(9, 2) };
         ShardCommit commit = new(world.Context, spec);
         Assert.ThrowsAsync<ShardUnavailableException>(
-            async () => await commit.RunAsync(TimeSpan.FromMilliseconds(200), CancellationToken.None));
+            async () => await commit.RunAsync(TwoShards.ShortLimit, CancellationToken.None));
         await commit.Cleanup;
         ShardResponse response = await world.Shards[0].Leader.ExecuteAsync(late!, CancellationToken.None);
         Assert.That(response.Status, Is.EqualTo(keepsTheRule ? ShardStatus.Conflict : ShardStatus.Ok));
