@@ -45,7 +45,7 @@ jobs:
       - if: env.PUBLISHES == 'true'
         uses: actions/setup-dotnet@v6
         with:
-          dotnet-version: 10.0.x
+          dotnet-version: 11.0.x
       - name: Push the packages and their symbols
         if: env.PUBLISHES == 'true'
         env:

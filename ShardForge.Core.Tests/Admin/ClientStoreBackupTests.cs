@@ -29,7 +29,7 @@ internal sealed class ClientStoreBackupTests
         await db.DeleteRangeAsync(KeyRange.All);
         Assert.That((await admin.RestoreAsync(store, new RestoreOptions { Chain = "nightly" })).Keys, Is.EqualTo(5));
         Assert.That(await db.GetAsync(Bytes("4")), Is.EqualTo(large));
-        Assert.ThrowsAsync<InvalidOperationException>(
+        await Assert.ThrowsAsync<InvalidOperationException>(
             () => admin.RestoreAsync(store, new RestoreOptions { Chain = "nightly" }), "it is not empty");
     }
 
@@ -41,8 +41,8 @@ internal sealed class ClientStoreBackupTests
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data });
         await db.PutAsync(Bytes("a"), Bytes("1"));
         await using AdminConnection admin = (await AdminConnection.TryOpenAsync(data))!;
-        ShardForgeException refused = Assert.CatchAsync<ShardForgeException>(
-            () => admin.BackupAsync(new FullStore(), new BackupOptions { Chain = "nightly" }))!;
+        ShardForgeException refused = (await Assert.CatchAsync<ShardForgeException>(
+            () => admin.BackupAsync(new FullStore(), new BackupOptions { Chain = "nightly" })))!;
         Assert.That(refused.Message, Does.Contain("The bucket is full."));
         Assert.That((await admin.BackupAsync(new MemoryStore(), new BackupOptions { Chain = "nightly", Full = true })).Keys, Is.EqualTo(1));
     }

@@ -50,7 +50,7 @@ public sealed class ClusterRecoveryTests
         Assert.That(await ToolRun.ReadAsync("sql", Query, "--data", Path.Combine(root, "cut")), Is.EqualTo("16\t0\n"));
 
         ToolRun strict = await layout.RecoverAsync(Path.Combine(root, "strict"), both, "--dry-run", "--json");
-        JsonElement report = JsonDocument.Parse(strict.Output).RootElement;
+        JsonElement report = JsonElement.Parse(strict.Output);
         Assert.That(report.GetProperty("isConsistent").GetBoolean(), strict.Error);
         Assert.That(report.GetProperty("shards").EnumerateArray()
             .Where(static shard => shard.GetProperty("state").GetString() != "complete")
@@ -60,7 +60,7 @@ public sealed class ClusterRecoveryTests
 
         ToolRun all = await layout.RecoverAsync(Path.Combine(root, "all"), [0, 1, 2, 3, 4], "--json");
         Assert.That(all.Code, Is.Zero, all.Error);
-        Assert.That(JsonDocument.Parse(all.Output).RootElement.GetProperty("shards").EnumerateArray()
+        Assert.That(JsonElement.Parse(all.Output).GetProperty("shards").EnumerateArray()
             .Select(static shard => shard.GetProperty("state").GetString()), Is.All.EqualTo("complete"));
         Assert.That(await ToolRun.ReadAsync("sql", Query, "--data", Path.Combine(root, "all")), Is.EqualTo("16\t16\n"));
 
@@ -91,7 +91,7 @@ public sealed class ClusterRecoveryTests
         string target = Path.Combine(root, "new");
         ToolRun run = await layout.RecoverAsync(target, both, "--json");
         Assert.That(run.Code, Is.EqualTo(ExitCode.Difference), run.Error);
-        Assert.That(JsonDocument.Parse(run.Output).RootElement.GetProperty("isConsistent").GetBoolean(), run.Error);
+        Assert.That(JsonElement.Parse(run.Output).GetProperty("isConsistent").GetBoolean(), run.Error);
         Assert.That(await ToolRun.ReadAsync("scan", "--data", target), Does.Not.Contain(effect));
         Assert.That(await ToolRun.ReadAsync("sql", "select count(*) from t", "--data", target), Is.EqualTo("200\n"));
 

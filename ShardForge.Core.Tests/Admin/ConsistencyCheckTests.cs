@@ -81,7 +81,7 @@ public sealed class ConsistencyCheckTests
         Assert.That(found.Problems.Single(static problem => problem.Name == "t_pkey").Description, Does.Contain("corrupt"));
         ToolRun broken = await ToolRun.CallAsync("check", "--json", "--data", data);
         Assert.That(broken.Code, Is.EqualTo(ExitCode.Difference), broken.Error);
-        Assert.That(JsonDocument.Parse(broken.Output).RootElement.GetProperty("problems").GetArrayLength(), Is.EqualTo(10));
+        Assert.That(JsonElement.Parse(broken.Output).GetProperty("problems").GetArrayLength(), Is.EqualTo(10));
 
         static SqlValue[] Row(params int?[] values) =>
             [.. values.Select(static value => value is { } n ? SqlValue.From((long)n) : SqlValue.Null)];

@@ -50,7 +50,8 @@ public sealed class TaskListTests
             }
         }, "the backup is asked to stop");
         cancelled.SetResult();
-        Assert.That(Assert.ThrowsAsync<ShardForgeException>(() => backup)!.Message, Does.Contain("An administrator cancelled the backup"));
+        Assert.That((await Assert.ThrowsAsync<ShardForgeException>(() => backup))!.Message,
+            Does.Contain("An administrator cancelled the backup"));
         await UntilTaskAsync(cluster[1], "backup", BackgroundTaskState.Cancelled);
         Assert.That((await cluster[1].Admin.CancelTaskAsync("node-1", id, dryRun: true)).IsPossible, Is.False);
 
@@ -87,7 +88,7 @@ public sealed class TaskListTests
             if (operation.Path.EndsWith(".sst", StringComparison.Ordinal) && operation.Kind == FileOperationKind.Write)
                 throw new TimeoutException("The device does not answer.");
         };
-        Assert.CatchAsync<ShardForgeException>(() => node.Admin.CompactAsync());
+        await Assert.CatchAsync<ShardForgeException>(() => node.Admin.CompactAsync());
         Assert.That(node.FindProblem(HealthProblemKinds.TaskFailing), Is.Null, "one failure is no problem");
 
         await EventuallyAsync(async () =>
@@ -117,7 +118,7 @@ public sealed class TaskListTests
         await RunAsync(sql, "create table t (id int primary key, v text); create role guest");
         await RunAsync(sql, "insert into t values (1, 'secret'), (2, 'b'), (3, 'c')");
         await RunAsync(sql, "create index on t (v)");
-        Assert.CatchAsync<DbException>(() => RunAsync(sql, "alter table t alter v type int using v::int"));
+        await Assert.CatchAsync<DbException>(() => RunAsync(sql, "alter table t alter v type int using v::int"));
         await db.Admin.VerifyAsync();
 
         const string Query =

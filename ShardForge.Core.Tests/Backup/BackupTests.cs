@@ -107,8 +107,8 @@ public sealed class BackupTests
         await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(Config);
         foreach (BackupEncryption? wrong in new[] { null, BackupEncryption.FromPassphrase("battery staple") })
         {
-            ConfigurationException refused = Assert.ThrowsAsync<ConfigurationException>(
-                () => target.RestoreAsync(store, new RestoreOptions { Chain = "c", Encryption = wrong }))!;
+            ConfigurationException refused = (await Assert.ThrowsAsync<ConfigurationException>(
+                () => target.RestoreAsync(store, new RestoreOptions { Chain = "c", Encryption = wrong })))!;
             Assert.That(refused.Setting, Is.EqualTo("Encryption"));
         }
 
@@ -184,8 +184,8 @@ public sealed class BackupTests
         await using ShardForgeCluster last = await ShardForgeCluster.OpenAsync(Config);
         await last.RestoreAsync(store, new RestoreOptions { Chain = "c" });
         Assert.That(await ReadAsync(last), Is.EqualTo(moments[^1].State));
-        HistoryGoneException gone = Assert.ThrowsAsync<HistoryGoneException>(
-            () => source.RestoreAsync(store, new RestoreOptions { Chain = "c", At = DateTimeOffset.UtcNow.AddHours(-3) }))!;
+        HistoryGoneException gone = (await Assert.ThrowsAsync<HistoryGoneException>(
+            () => source.RestoreAsync(store, new RestoreOptions { Chain = "c", At = DateTimeOffset.UtcNow.AddHours(-3) })))!;
         Assert.That(gone.Message, Does.Contain("Nearest"));
         Assert.That((await Backups.VerifyAsync(store, "c", BackupCheck.Restore)).Problems, Is.Empty);
     }
@@ -200,7 +200,7 @@ public sealed class BackupTests
         await db.PutAsync("b/1", "1");
         await db.BackupAsync(store, new BackupOptions { Chain = "c" });
         await db.PutAsync("a/1", "2");
-        Assert.ThrowsAsync<InvalidOperationException>(() => db.RestoreAsync(store, new RestoreOptions { Chain = "c" }));
+        await Assert.ThrowsAsync<InvalidOperationException>(() => db.RestoreAsync(store, new RestoreOptions { Chain = "c" }));
         Assert.That(await db.GetStringAsync("a/1"), Is.EqualTo("2"));
         await db.DeleteRangeAsync(KeyRange.Prefix("a/"));
         RestoreInfo restored = await db.RestoreAsync(store, new RestoreOptions { Chain = "c", Range = KeyRange.Prefix("a/") });

@@ -152,7 +152,7 @@ public sealed class BrokenChainTests
         await using ShardForgeCluster db = await OpenAsync();
         await PutAndBackUpAsync(db, store, "0");
         await using BackupArchive plain = await db.StartArchiveAsync(store, new ArchiveOptions { Chain = "c" });
-        Assert.ThrowsAsync<ConfigurationException>(() => db.BackupAsync(store, s_next with { Encryption = s_right }));
+        await Assert.ThrowsAsync<ConfigurationException>(() => db.BackupAsync(store, s_next with { Encryption = s_right }));
         await PutAndBackUpAsync(db, store, "1", s_full with { Encryption = s_right });
         await db.PutAsync("k", "secret");
         await plain.DisposeAsync();
@@ -168,10 +168,10 @@ public sealed class BrokenChainTests
         MemoryStore store = new();
         await using ShardForgeCluster db = await OpenAsync(), empty = await OpenAsync();
         BackupInfo real = await PutAndBackUpAsync(db, store, "0");
-        Assert.ThrowsAsync<ConfigurationException>(() => empty.BackupAsync(store, s_next));
-        Assert.ThrowsAsync<ConfigurationException>(() => empty.StartArchiveAsync(store, new ArchiveOptions { Chain = "c" }));
+        await Assert.ThrowsAsync<ConfigurationException>(() => empty.BackupAsync(store, s_next));
+        await Assert.ThrowsAsync<ConfigurationException>(() => empty.StartArchiveAsync(store, new ArchiveOptions { Chain = "c" }));
         await empty.BackupAsync(store, s_full);
-        Assert.ThrowsAsync<ConfigurationException>(() => db.BackupAsync(store, s_next));
+        await Assert.ThrowsAsync<ConfigurationException>(() => db.BackupAsync(store, s_next));
         Assert.That(await Backups.PruneAsync(store, "c", s_one), Is.Zero);
         Assert.That((await Backups.VerifyAsync(store, "c")).Problems, Is.Empty);
         Assert.That((await empty.RestoreAsync(store, new RestoreOptions { Chain = "c" })).Warnings, Has.One.Contains("also has backups"));
@@ -189,8 +189,8 @@ public sealed class BrokenChainTests
         foreach ((string name, byte[] bytes) in other.Objects)
             store.Objects[name] = bytes;
         Assert.That((await Backups.VerifyAsync(store, "c")).Problems, Has.One.Contains(real.Name));
-        Assert.ThrowsAsync<ConfigurationException>(() => RestoreAsync(store));
-        Assert.ThrowsAsync<ConfigurationException>(() => stranger.BackupAsync(store, s_next));
+        await Assert.ThrowsAsync<ConfigurationException>(() => RestoreAsync(store));
+        await Assert.ThrowsAsync<ConfigurationException>(() => stranger.BackupAsync(store, s_next));
         Assert.That(await Backups.PruneAsync(store, "c", s_one), Is.Zero);
     }
 
@@ -202,7 +202,7 @@ public sealed class BrokenChainTests
         await using ShardForgeCluster db = await OpenAsync();
         await db.PutAsync("a", "1");
         await db.BackupAsync(store, s_next);
-        Assert.ThrowsAsync<ConfigurationException>(() => db.BackupAsync(store, s_next with { Range = KeyRange.Prefix("a") }));
+        await Assert.ThrowsAsync<ConfigurationException>(() => db.BackupAsync(store, s_next with { Range = KeyRange.Prefix("a") }));
         await db.BackupAsync(store, s_full with { Range = KeyRange.Prefix("a") });
         await ArchiveAsync(db, store, "outside");
         Assert.That(await RestoreAsync(store), Is.Null);
@@ -218,7 +218,7 @@ public sealed class BrokenChainTests
         int tables = 0;
         store.Writing = (name, bytes) => name.EndsWith(".sst", StringComparison.Ordinal) && ++tables == 4
             ? throw new IOException() : Task.FromResult(bytes);
-        Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, s_next with { TableBytesMax = 1 }));
+        await Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, s_next with { TableBytesMax = 1 }));
         await db.PutAsync("k0", "changed");
         await db.DeleteAsync("k1");
         Assert.That((await db.BackupAsync(store, s_next)).Keys, Is.EqualTo(9), "a backup that was resumed");
@@ -246,12 +246,12 @@ public sealed class BrokenChainTests
         Assert.That(await RestoreAsync(store, s_right, chain: "sealed", key: "a"), Is.EqualTo("4"));
         Assert.That((await Backups.VerifyAsync(store, "forgotten")).Problems, Has.One.Contains("plain text in an encrypted chain"));
         Assert.That(await Backups.PruneAsync(store, "taken", s_one), Is.Zero, "an empty cluster made the newest backup");
-        Assert.ThrowsAsync<ConfigurationException>(() => RestoreAsync(store, chain: "taken"));
+        await Assert.ThrowsAsync<ConfigurationException>(() => RestoreAsync(store, chain: "taken"));
 
         string middle = Directory.GetFiles(Path.Combine(folder, "store", "plain", "archive")).Order(StringComparer.Ordinal).ElementAt(1);
         File.Delete(middle);
         Assert.That((await Backups.VerifyAsync(store, "plain")).Problems, Has.One.Contains("gap"));
-        Assert.ThrowsAsync<CorruptionException>(() => RestoreAsync(store, chain: "plain"));
+        await Assert.ThrowsAsync<CorruptionException>(() => RestoreAsync(store, chain: "plain"));
 
         // The next backup is incremental while the node's hold of 15 days lasts, and full afterwards.
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(

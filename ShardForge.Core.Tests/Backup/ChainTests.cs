@@ -27,7 +27,7 @@ public sealed class ChainTests
         BackupEncryption first = BackupEncryption.FromPassphrase("first"), second = BackupEncryption.FromPassphrase("second");
         Assert.That((await db.BackupAsync(store, all with { Encryption = first, Full = true })).IsFull);
         Assert.That((await db.BackupAsync(store, all with { Encryption = first })).IsFull, Is.False);
-        Assert.ThrowsAsync<ConfigurationException>(() => db.BackupAsync(store, all with { Encryption = second }));
+        await Assert.ThrowsAsync<ConfigurationException>(() => db.BackupAsync(store, all with { Encryption = second }));
         Assert.That((await db.BackupAsync(store, all with { Encryption = second, Full = true })).IsFull);
         await db.PutAsync("a/2", "2");
         Assert.That((await db.BackupAsync(store, all with { Encryption = second })).IsFull, Is.False);
@@ -65,8 +65,8 @@ public sealed class ChainTests
         store.Objects[$"c/{made[0].Name}/manifest.json"][100] ^= 1;
         store.Objects.TryRemove($"c/{made[2].Name}/manifest.json", out _);
         await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        CorruptionException damage = Assert.ThrowsAsync<CorruptionException>(
-            () => target.RestoreAsync(store, new RestoreOptions { Chain = "c" }), "the newest is lost")!;
+        CorruptionException damage = (await Assert.ThrowsAsync<CorruptionException>(
+            () => target.RestoreAsync(store, new RestoreOptions { Chain = "c" }), "the newest is lost"))!;
         Assert.That(damage.Message, Does.Contain(made[2].Name));
         await target.RestoreAsync(store, new RestoreOptions { Chain = "c", AtTimestamp = made[1].Timestamp });
         Assert.That(await target.GetStringAsync("k"), Is.EqualTo("1"));
@@ -146,7 +146,7 @@ public sealed class ChainTests
         }));
         Assert.That((done, refused), Is.EqualTo((1, 7)));
         failsRename = true;
-        Assert.ThrowsAsync<IOException>(
+        await Assert.ThrowsAsync<IOException>(
             () => store.PutAsync("c/other.json", new MemoryStream(new byte[10]), onlyIfAbsent: true));
         Assert.That(await store.ListAsync().Select(static it => it.Name).ToListAsync(), Is.EqualTo(new[] { "c/manifest.json" }));
     }

@@ -47,8 +47,8 @@ public sealed class HoldTests
         await UntilAsync(
             () => Array.TrueForAll([.. db.Node.Replicas], shard => shard.HistoryLimit > later), "history goes once nobody holds it");
         Assert.That(await holds.RenewAsync(hold, TimeSpan.FromMinutes(1), CancellationToken.None), Is.Null);
-        Assert.ThrowsAsync<HistoryGoneException>(async () => await db.GetAsync("k", new ReadOptions { AtTimestamp = hold.At }));
-        Assert.ThrowsAsync<HistoryGoneException>(
+        await Assert.ThrowsAsync<HistoryGoneException>(async () => await db.GetAsync("k", new ReadOptions { AtTimestamp = hold.At }));
+        await Assert.ThrowsAsync<HistoryGoneException>(
             () => holds.TakeAsync("test", hold.At, "a test", TimeSpan.FromMinutes(1), CancellationToken.None));
     }
 

@@ -53,7 +53,7 @@ public sealed class ResumeTests
         await db.PutAsync("key", "value");
         store.Writing = static (name, bytes) => name.Contains("/known/", StringComparison.Ordinal)
             ? throw new IOException("The store is away.") : Task.FromResult(bytes);
-        Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, s_small));
+        await Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, s_small));
         store.Writing = null;
 
         await db.BackupAsync(store, s_small);
@@ -105,7 +105,7 @@ public sealed class ResumeTests
         store.Writing = (name, bytes) => name.Contains("/tables/", StringComparison.Ordinal) && Interlocked.Increment(ref tables) == 8
             ? throw new IOException("The store is away.")
             : Task.FromResult(bytes);
-        Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, options));
+        await Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, options));
         Assert.That(await Backups.ListAsync(store).CountAsync(), Is.Zero);
         string[] before = [.. store.Objects.Keys.Where(static name => name.Contains("/tables/", StringComparison.Ordinal))];
         Assert.That(before, Has.Length.EqualTo(7));
@@ -130,7 +130,7 @@ public sealed class ResumeTests
         for (int i = 0; i < 1_000; i += 2)
             await PutAsync($"k{i:D4}", $"third {i}");
         tables = 3;
-        Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, options));
+        await Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, options));
         await PutAsync("k0000", "fourth");
         store.Puts.Clear();
         made = await db.BackupAsync(store, options);
@@ -167,7 +167,7 @@ public sealed class ResumeTests
             name.Contains("/tables/", StringComparison.Ordinal) && Interlocked.Increment(ref tables) == InterruptedAt
                 ? throw new IOException("The store is away.")
                 : Task.FromResult(bytes);
-        Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, options));
+        await Assert.ThrowsAsync<IOException>(() => db.BackupAsync(store, options));
         Assert.That(store.Puts.Count(static name => name.EndsWith("progress.json", StringComparison.Ordinal)), Is.LessThan(Keys / 5));
 
         await db.BackupAsync(store, options);
@@ -187,7 +187,7 @@ public sealed class ResumeTests
         string damaged = $"c/{made.Name}/{manifest.Objects[3].Name}";
         store.Objects[damaged][10] ^= 1;
         await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        Assert.ThrowsAsync<CorruptionException>(() => target.RestoreAsync(store, new RestoreOptions { Chain = "c" }));
+        await Assert.ThrowsAsync<CorruptionException>(() => target.RestoreAsync(store, new RestoreOptions { Chain = "c" }));
         store.Objects[damaged][10] ^= 1;
 
         await db.PutAsync("k0000", "later");
@@ -212,7 +212,7 @@ public sealed class ResumeTests
         Task<RestoreInfo> first = await Task.WhenAny(calls), second = calls.Single(call => call != first);
         await first;
         await target.PutAsync("k0000", "2");
-        Assert.ThrowsAsync<InvalidOperationException>(() => second);
+        await Assert.ThrowsAsync<InvalidOperationException>(() => second);
         Assert.That(await target.GetStringAsync("k0000"), Is.EqualTo("2"));
     }
 

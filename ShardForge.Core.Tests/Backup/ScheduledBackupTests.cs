@@ -137,7 +137,7 @@ public sealed class ScheduledBackupTests
 
         // By then the schedule wants a full backup, which must be refused as well.
         await TestData.UntilAsync(() => DateTimeOffset.UtcNow > refused.NextDue!.Value.AddSeconds(1), "a full backup is due");
-        Assert.ThrowsAsync<ConfigurationException>(() => db.Admin.BackupNowAsync());
+        await Assert.ThrowsAsync<ConfigurationException>(() => db.Admin.BackupNowAsync());
         Assert.That((await db.Admin.BackupNowAsync(full: true)).IsDone);
         await UntilAsync(db, static overview => overview is { Backups.Count: 2, Problems: [] }, "the chain is taken over");
     }
@@ -162,14 +162,14 @@ public sealed class ScheduledBackupTests
     {
         foreach (BackupStoreOptions options in new BackupStoreOptions[] { new(), new() { Folder = "relative" } })
         {
-            Assert.ThrowsAsync<ConfigurationException>(() => ShardForgeCluster.OpenAsync(
+            await Assert.ThrowsAsync<ConfigurationException>(() => ShardForgeCluster.OpenAsync(
                 new ShardForgeConfig { BackupStores = new Dictionary<string, BackupStoreOptions> { ["main"] = options } }));
         }
 
         await using ShardForgeCluster db = await OpenAsync(new MemoryStore());
-        Assert.ThrowsAsync<ConfigurationException>(() => db.Settings.SetAsync("backup.store", "s3://key:secret@bucket"));
-        Assert.ThrowsAsync<ConfigurationException>(() => db.Settings.SetAsync("backup.interval", "0s"));
-        Assert.ThrowsAsync<ConfigurationException>(() => db.Settings.SetAsync("backup.archive", "maybe"));
+        await Assert.ThrowsAsync<ConfigurationException>(() => db.Settings.SetAsync("backup.store", "s3://key:secret@bucket"));
+        await Assert.ThrowsAsync<ConfigurationException>(() => db.Settings.SetAsync("backup.interval", "0s"));
+        await Assert.ThrowsAsync<ConfigurationException>(() => db.Settings.SetAsync("backup.archive", "maybe"));
     }
 
     [Test]

@@ -17,7 +17,7 @@ public sealed class BackupToolTests
         await db.PutAsync("order/1", "a");
         await db.PutAsync("user/1", "b");
         string name = await ToolRun.ReadAsync("backup", "create", store, "--chain", "nightly", "--data", data);
-        JsonElement listed = JsonDocument.Parse(await ToolRun.ReadAsync("backup", "list", store, "--json")).RootElement[0];
+        JsonElement listed = JsonElement.Parse(await ToolRun.ReadAsync("backup", "list", store, "--json"))[0];
         Assert.That($"{listed.GetProperty("name").GetString()}\n", Is.EqualTo(name));
         Assert.That(listed.GetProperty("keys").GetInt32(), Is.EqualTo(2));
         Assert.That(await ToolRun.ReadAsync("holds", "list", "--data", data), Does.StartWith("backup/nightly\t"));
@@ -48,8 +48,8 @@ public sealed class BackupToolTests
         Assert.That((twice.Code, twice.Error.Contains("already", StringComparison.Ordinal)), Is.EqualTo((ExitCode.Failed, true)));
         await db.PutAsync("order/1", "a");
         Assert.That(await ToolRun.ReadAsync("archive", "status", "--data", data), Does.StartWith($"nightly\t{(string)store}\t"));
-        JsonElement ended = JsonDocument.Parse(
-            await ToolRun.ReadAsync("archive", "stop", "--chain", "nightly", "--json", "--data", data)).RootElement;
+        JsonElement ended = JsonElement.Parse(
+            await ToolRun.ReadAsync("archive", "stop", "--chain", "nightly", "--json", "--data", data));
         Assert.That(ended.GetProperty("restorableUntil").ValueKind, Is.EqualTo(JsonValueKind.String));
         Assert.That(await ToolRun.ReadAsync("archive", "status", "--data", data), Is.Empty);
 

@@ -180,7 +180,7 @@ public sealed class ImportTests
     private static string Entries(ToolRun run) =>
         string.Join(';', run.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(static line =>
     {
-        System.Text.Json.JsonElement entry = System.Text.Json.JsonDocument.Parse(line).RootElement;
+        System.Text.Json.JsonElement entry = System.Text.Json.JsonElement.Parse(line);
         return $"{entry.GetProperty("key")}={entry.GetProperty("value")}";
     }));
 }

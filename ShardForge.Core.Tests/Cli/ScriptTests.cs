@@ -111,7 +111,8 @@ public sealed class ScriptTests
         byte[] rows = Encoding.UTF8.GetBytes(string.Concat(Enumerable.Repeat(new string('x', 999) + "\n", 1_200)));
         await using AdminConnection admin = (await AdminConnection.TryOpenAsync(node.Data))!;
         await using (IAdminSqlSession failing = await admin.OpenSqlAsync())
-            Assert.ThrowsAsync<IOException>(async () => await failing.CopyFromAsync("copy t from stdin", Data(fails: true)).ToListAsync());
+            await Assert.ThrowsAsync<IOException>(async () =>
+                await failing.CopyFromAsync("copy t from stdin", Data(fails: true)).ToListAsync());
         await using IAdminSqlSession sql = await admin.OpenSqlAsync();
         Assert.That((await sql.CopyFromAsync("copy t from stdin", Data(fails: false)).LastAsync()).Done, Is.EqualTo("COPY 2400"));
         Assert.That(await node.ReadAsync("select count(*) from t"), Is.EqualTo("2400\n"));

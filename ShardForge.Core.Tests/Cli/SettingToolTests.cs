@@ -21,11 +21,11 @@ public sealed class SettingToolTests
             Is.EqualTo("history.window is 02:00:00.\n"));
         Assert.That(await db.Settings.GetAsync(ClusterSetting.HistoryWindow), Is.EqualTo(TimeSpan.FromHours(2)));
         await ToolRun.ReadAsync("settings", "reset", "history.window", "--data", data);
-        JsonElement history = JsonDocument.Parse(await ToolRun.ReadAsync("settings", "history", "--json", "--data", data)).RootElement;
+        JsonElement history = JsonElement.Parse(await ToolRun.ReadAsync("settings", "history", "--json", "--data", data));
         Assert.That(history.EnumerateArray().Select(static change => $"{change.GetProperty("oldValue")}->{change.GetProperty("newValue")}"),
             Is.EqualTo(new[] { "02:00:00->", "->02:00:00" }));
         Assert.That(history[0].GetProperty("by").GetString(), Does.StartWith("n1: "));
-        JsonElement list = JsonDocument.Parse(await ToolRun.ReadAsync("settings", "list", "--json", "--data", data)).RootElement;
+        JsonElement list = JsonElement.Parse(await ToolRun.ReadAsync("settings", "list", "--json", "--data", data));
         Assert.That(list.GetArrayLength(), Is.EqualTo(ClusterSetting.All.Count));
     }
 

@@ -114,14 +114,15 @@ public sealed class SqlToolTests
         }
 
         await using IAdminSqlSession second = await admin.OpenSqlAsync();
-        Assert.ThrowsAsync<ShardForgeSqlException>(async () => await second.RunAsync("select * from nowhere").ToListAsync());
+        await Assert.ThrowsAsync<ShardForgeSqlException>(async () => await second.RunAsync("select * from nowhere").ToListAsync());
         List<SqlPart> parts = await second.RunAsync("select generate_series(1, 2500)").ToListAsync();
         Assert.That(parts.Sum(static part => part.Rows.Count), Is.EqualTo(2500));
         Assert.That(parts, Has.Count.GreaterThan(4), "it comes in parts");
         Assert.That(parts[^1].IsInTransaction, Is.False);
         await foreach (SqlPart _ in second.RunAsync("select generate_series(1, 100000)"))
             break;
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await second.RunAsync("select 1").ToListAsync(), "its rest was not read");
+        await Assert.ThrowsAsync<InvalidOperationException>(async () =>
+            await second.RunAsync("select 1").ToListAsync(), "its rest was not read");
     }
 
     [TestCase("select 1; select 2", "select 1;|select 2")]
@@ -140,5 +141,5 @@ public sealed class SqlToolTests
         ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data, ShardCount = 2 });
 
     private static async Task<JsonElement> ReadJsonAsync(string statement, string data) =>
-        JsonDocument.Parse(await ToolRun.ReadAsync("sql", statement, "--json", "--data", data)).RootElement;
+        JsonElement.Parse(await ToolRun.ReadAsync("sql", statement, "--json", "--data", data));
 }

@@ -27,7 +27,7 @@ public sealed class ToolTests
         Assert.That(await ToolRun.ReadAsync("get", "a", "--data", data), Is.EqualTo("-5\n"));
         Assert.That(await ToolRun.ReadAsync("scan", "--data", data), Is.EqualTo("\\x00ff\tA\n@b\t\\x74776f0a6c696e6573\na\t-5\n"));
         Assert.That(await ToolRun.ReadAsync("scan", "--reverse", "--limit", "1", "--data", data), Is.EqualTo("a\t-5\n"));
-        JsonElement entries = JsonDocument.Parse(await ToolRun.ReadAsync("scan", "@", "--json", "--data", data)).RootElement;
+        JsonElement entries = JsonElement.Parse(await ToolRun.ReadAsync("scan", "@", "--json", "--data", data));
         Assert.That(entries[0].GetProperty("value").GetString(), Is.EqualTo("two\nlines"));
 
         Assert.That(await ToolRun.CallAsync("get", "none", "--data", data), Is.EqualTo(new ToolRun(ExitCode.Difference, "", "")));
@@ -52,7 +52,7 @@ public sealed class ToolTests
         }
 
         string[] changes = (await watching).Split('\n', StringSplitOptions.RemoveEmptyEntries);
-        JsonElement last = JsonDocument.Parse(changes[1]).RootElement;
+        JsonElement last = JsonElement.Parse(changes[1]);
         Assert.That((changes.Length, last.GetProperty("key").GetString(), last.GetProperty("value").ValueKind),
             Is.EqualTo((2, "a2", JsonValueKind.Null)));
 
@@ -66,16 +66,16 @@ public sealed class ToolTests
     {
         using TempFolder data = new();
         await using ShardForgeCluster db = await OpenAsync(data);
-        JsonElement status = JsonDocument.Parse(await ToolRun.ReadAsync("status", "--json", "--data", data)).RootElement;
+        JsonElement status = JsonElement.Parse(await ToolRun.ReadAsync("status", "--json", "--data", data));
         Assert.That(status.GetProperty("health").GetString(), Is.EqualTo("healthy"));
         AssertFields(status.GetProperty("nodes")[0], "id", "address", "isConnected", "version");
         AssertFields(status.GetProperty("shards")[0], "id", "slots", "leader", "replicas");
         Assert.That(status.GetProperty("problems").GetArrayLength(), Is.Zero);
-        JsonElement verified = JsonDocument.Parse(await ToolRun.ReadAsync("verify", "--json", "--data", data)).RootElement;
+        JsonElement verified = JsonElement.Parse(await ToolRun.ReadAsync("verify", "--json", "--data", data));
         AssertFields(verified, "isIntact", "damage");
         foreach (string[] command in new string[][] { ["nodes"], ["shards", "--hot"], ["ping", "--write"], ["top", "--interval", "0.1"],
             ["locks"], ["transactions"] })
-            Assert.That(JsonDocument.Parse(await ToolRun.ReadAsync([.. command, "--json", "--data", data])).RootElement.ValueKind,
+            Assert.That(JsonElement.Parse(await ToolRun.ReadAsync([.. command, "--json", "--data", data])).ValueKind,
                 Is.EqualTo(JsonValueKind.Array));
     }
 
@@ -108,7 +108,7 @@ public sealed class ToolTests
     {
         ToolRun run = await ToolRun.CallAsync(arguments);
         Assert.That((run.Code, run.Output), Is.EqualTo((ExitCode.Usage, "")), run.Error);
-        Assert.That(message.Split('|'), Has.Some.Matches<string>(run.Error.Contains), run.Error);
+        Assert.That(message.Split('|'), Has.Some.Matches<string>(run.Error.Contains!), run.Error);
     }
 
     [Test]

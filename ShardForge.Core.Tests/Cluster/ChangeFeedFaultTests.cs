@@ -127,7 +127,7 @@ public sealed class ChangeFeedFaultTests
         await using IAsyncEnumerator<ChangeSet> feed = cluster[0].WatchAsync(KeyRange.All, FeedPosition.Now).GetAsyncEnumerator();
         Assert.That(await feed.MoveNextAsync());
         cluster.Partition([0], [1, 2]);
-        ShardUnavailableException? error = Assert.ThrowsAsync<ShardUnavailableException>(async () =>
+        ShardUnavailableException? error = await Assert.ThrowsAsync<ShardUnavailableException>(async () =>
         {
             while (await feed.MoveNextAsync().AsTask().WaitAsync(TimeSpan.FromSeconds(20)))
             {

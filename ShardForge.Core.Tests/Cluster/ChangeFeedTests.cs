@@ -224,7 +224,7 @@ public sealed class ChangeFeedTests
         foreach (ShardReplica replica in node.Node.Replicas)
             Assert.That(
                 await replica.RaiseHistoryLimitAsync(await node.Node.Timestamps.NextAsync(CancellationToken.None), CancellationToken.None));
-        HistoryGoneException? gone = Assert.ThrowsAsync<HistoryGoneException>(async () =>
+        HistoryGoneException? gone = await Assert.ThrowsAsync<HistoryGoneException>(async () =>
         {
             while (await open.MoveNextAsync())
             {
@@ -281,7 +281,7 @@ public sealed class ChangeFeedTests
         if (byToken)
         {
             await cancel.CancelAsync();
-            Assert.ThrowsAsync<OperationCanceledException>(async () => await waiting.AsTask().WaitAsync(TimeSpan.FromSeconds(10)));
+            await Assert.ThrowsAsync<OperationCanceledException>(async () => await waiting.AsTask().WaitAsync(TimeSpan.FromSeconds(10)));
         }
         else
         {
@@ -302,17 +302,17 @@ public sealed class ChangeFeedTests
             () => node.WatchAsync(KeyRange.All, now, new WatchOptions { ProgressInterval = TimeSpan.Zero }));
         Assert.Throws<LimitExceededException>(() => node.WatchAsync(KeyRange.From(new byte[20_000]), now));
         FeedPosition ahead = FeedPosition.Parse([1, 0x7F, 0, 0, 0, 0, 0, 0, 0]);
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
             async () => await node.WatchAsync(KeyRange.All, ahead).GetAsyncEnumerator().MoveNextAsync());
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
             async () => await node.GetAsync(Bytes("a"), new ReadOptions { AtTimestamp = ahead.Timestamp }));
-        Assert.ThrowsAsync<OperationCanceledException>(async () =>
+        await Assert.ThrowsAsync<OperationCanceledException>(async () =>
             await node.WatchAsync(KeyRange.All, now, null, new CancellationToken(canceled: true)).GetAsyncEnumerator().MoveNextAsync());
         IAsyncEnumerator<ChangeSet> open = node.WatchAsync(KeyRange.All, FeedPosition.Now).GetAsyncEnumerator();
         Assert.That(await open.MoveNextAsync());
         Task<bool> waiting = open.MoveNextAsync().AsTask();
         await node.DisposeAsync();
-        Assert.ThrowsAsync<ObjectDisposedException>(async () =>
+        await Assert.ThrowsAsync<ObjectDisposedException>(async () =>
         {
             await waiting.WaitAsync(TimeSpan.FromSeconds(20));
             await open.MoveNextAsync();

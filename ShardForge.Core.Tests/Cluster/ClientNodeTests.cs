@@ -40,11 +40,11 @@ public sealed class ClientNodeTests
         Assert.That(first.NodeId, Does.StartWith("web~").And.Not.EqualTo(second.NodeId));
         Assert.That(storage.GetStatus().ClientNodes.Select(static node => node.NodeId), Is.EquivalentTo([first.NodeId, second.NodeId]));
         Assert.That(first.GetStatus() is { IsReady: true, Health: ClusterHealth.Healthy, Nodes.Count: 1 });
-        Assert.That(Refusal(config with { ClusterName = "other" }), Is.EqualTo("ClusterName"));
-        Assert.That(Refusal(config with { ClusterSecret = "wrong" }), Is.EqualTo("ClusterSecret"));
+        Assert.That(await RefusalAsync(config with { ClusterName = "other" }), Is.EqualTo("ClusterName"));
+        Assert.That(await RefusalAsync(config with { ClusterSecret = "wrong" }), Is.EqualTo("ClusterSecret"));
 
-        string Refusal(ShardForgeConfig wrong) =>
-            Assert.ThrowsAsync<ConfigurationException>(() => ShardForgeCluster.OpenAsync(wrong, limit.Token))!.Setting;
+        async Task<string> RefusalAsync(ShardForgeConfig wrong) =>
+            (await Assert.ThrowsAsync<ConfigurationException>(() => ShardForgeCluster.OpenAsync(wrong, limit.Token)))!.Setting;
     }
 
     [Category("Slow")]

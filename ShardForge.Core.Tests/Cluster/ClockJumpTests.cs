@@ -90,7 +90,7 @@ public sealed class ClockJumpTests
         await cluster.RestartAsync(0);
         await PutAsync(cluster[0], "right");
         FeedPosition position = await cluster[0].GetFeedPositionAsync();
-        ClockOffsetException? error = Assert.ThrowsAsync<ClockOffsetException>(
+        ClockOffsetException? error = await Assert.ThrowsAsync<ClockOffsetException>(
             async () => await cluster[0].GetAsync(Bytes("k"), new ReadOptions { At = clock.GetUtcNow() }));
         Assert.That(error!.Offset, Is.EqualTo(TimeSpan.FromHours(8)).Within(TimeSpan.FromMinutes(2)));
         Assert.That(error.Message, Does.Contain("ahead"));

@@ -27,7 +27,7 @@ public sealed class ClusterSecretTests
             new ShardForgeConfig { ListenEndPoint = addresses[0], ShardCount = 1, ClusterSecret = ofCluster }, limit.Token);
         await first.PutAsync("key", "value");
 
-        ConfigurationException refusal = Assert.ThrowsAsync<ConfigurationException>(() => JoinAsync(1, ofStranger))!;
+        ConfigurationException refusal = (await Assert.ThrowsAsync<ConfigurationException>(() => JoinAsync(1, ofStranger)))!;
 
         Assert.That(refusal.Message, Does.Contain("ClusterSecret").And.Not.Contain(Secret));
         Assert.That(await JoinAsync(2, ofCluster), Is.EqualTo("value"));

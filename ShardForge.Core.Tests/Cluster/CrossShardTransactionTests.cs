@@ -25,7 +25,8 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
         }
 
         await first.CommitAsync();
-        TransactionConflictException? conflict = Assert.ThrowsAsync<TransactionConflictException>(async () => await second.CommitAsync());
+        TransactionConflictException? conflict =
+            await Assert.ThrowsAsync<TransactionConflictException>(async () => await second.CommitAsync());
 
         Assert.That(conflict!.IsTransient);
         Assert.That(await ScanAsync(node, KeyRange.All), Is.EqualTo(Enumerable.Range(0, 20).Select(i => $"k{i:00}=first")));

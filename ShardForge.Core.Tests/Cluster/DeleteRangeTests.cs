@@ -68,7 +68,7 @@ public sealed class DeleteRangeTests
 
         await node.DeleteRangeAsync(KeyRange.All);
         Assert.That(await ScanAsync(node, KeyRange.All), Is.Empty);
-        Assert.ThrowsAsync<LimitExceededException>(async () => await node.DeleteRangeAsync(KeyRange.Prefix(new byte[9_000])));
+        await Assert.ThrowsAsync<LimitExceededException>(async () => await node.DeleteRangeAsync(KeyRange.Prefix(new byte[9_000])));
     }
 
     [Test]
@@ -94,6 +94,6 @@ public sealed class DeleteRangeTests
             new TransactionOptions { Isolation = IsolationLevel.Serializable });
         Assert.That(await serializable.DeleteRangeAsync(range), Is.EqualTo(10));
         await node.PutAsync(Bytes("k000015new"), Bytes("v"));
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await serializable.CommitAsync());
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await serializable.CommitAsync());
     }
 }

@@ -52,16 +52,16 @@ public sealed class FormationTests
     }
 
     [Test]
-    public void Operations_on_a_cluster_that_never_forms_fail_at_their_deadline()
+    public async Task Operations_on_a_cluster_that_never_forms_fail_at_their_deadline()
     {
         using TempFolder folder = new();
         ShardForgeConfig[] configs = Configs(folder, 3, operationTimeout: TimeSpan.FromMilliseconds(200));
         using ShardForgeCluster alone = ShardForgeCluster.Open(configs[0]);
 
-        Assert.ThrowsAsync<ShardUnavailableException>(async () => await alone.PutAsync(Bytes("k"), Bytes("v")));
-        Assert.ThrowsAsync<ShardUnavailableException>(async () => await alone.GetAsync(Bytes("k")));
-        Assert.ThrowsAsync<ShardUnavailableException>(async () => await ScanAsync(alone, KeyRange.All));
-        Assert.ThrowsAsync<ShardUnavailableException>(async () => await alone.BeginTransactionAsync());
+        await Assert.ThrowsAsync<ShardUnavailableException>(async () => await alone.PutAsync(Bytes("k"), Bytes("v")));
+        await Assert.ThrowsAsync<ShardUnavailableException>(async () => await alone.GetAsync(Bytes("k")));
+        await Assert.ThrowsAsync<ShardUnavailableException>(async () => await ScanAsync(alone, KeyRange.All));
+        await Assert.ThrowsAsync<ShardUnavailableException>(async () => await alone.BeginTransactionAsync());
         Assert.That(alone.GetStatus().IsReady, Is.False);
     }
 
@@ -73,7 +73,7 @@ public sealed class FormationTests
         ShardForgeConfig[] configs = Configs(folder, 3);
         using CancellationTokenSource soon = new(TimeSpan.FromMilliseconds(100));
 
-        Assert.CatchAsync<OperationCanceledException>(() => ShardForgeCluster.OpenAsync(configs[0], soon.Token));
+        await Assert.CatchAsync<OperationCanceledException>(() => ShardForgeCluster.OpenAsync(configs[0], soon.Token));
 
         await using Nodes nodes = Nodes.Open(configs);
         await nodes.WaitUntilReadyAsync();
@@ -117,7 +117,8 @@ public sealed class FormationTests
             Join = [configs[0].Members["n1"]],
         });
 
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => second.WaitUntilReadyAsync().WaitAsync(s_limit));
+        ConfigurationException? error =
+            await Assert.ThrowsAsync<ConfigurationException>(() => second.WaitUntilReadyAsync().WaitAsync(s_limit));
 
         Assert.That(error!.Setting, Is.EqualTo("DataDirectory"), error.Message);
         await nodes[2].PutAsync(Bytes("k"), Bytes("v"));
@@ -219,7 +220,7 @@ public sealed class FormationTests
 
         foreach (int node in (int[])[0, 1])
         {
-            ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(
+            ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(
                 () => nodes[node].WaitUntilReadyAsync().WaitAsync(s_limit));
             Assert.That(error!.Setting, Is.EqualTo("PeerTls"), error.Message);
             Assert.That(nodes[node].GetStatus().Problems, Has.Some.Contains("PeerTls"));
@@ -240,7 +241,8 @@ public sealed class FormationTests
             : stranger with { Members = new Dictionary<string, EndPoint> { ["n1"] = configs[0].Members["n1"], ["n9"] = own } };
 
         using ShardForgeCluster other = ShardForgeCluster.Open(stranger);
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => other.WaitUntilReadyAsync().WaitAsync(s_limit));
+        ConfigurationException? error =
+            await Assert.ThrowsAsync<ConfigurationException>(() => other.WaitUntilReadyAsync().WaitAsync(s_limit));
 
         Assert.That(error!.Setting, Is.EqualTo("ClusterName"), error.Message);
     }
@@ -290,7 +292,7 @@ public sealed class FormationTests
 
         Directory.Delete(configs[2].DataDirectory!, recursive: true);
         Directory.Move(copy, configs[2].DataDirectory!);
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => OpenAndWaitForRejectionAsync(configs[2]));
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(() => OpenAndWaitForRejectionAsync(configs[2]));
 
         Assert.That(error!.Setting, Is.EqualTo("DataDirectory"), error.Message);
         Assert.That(Text(await nodes[0].GetAsync(Bytes("k"))), Is.EqualTo("1"));
@@ -324,7 +326,7 @@ public sealed class FormationTests
 
         Directory.Delete(directory, recursive: true);
         Directory.Move(copy, directory);
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => OpenAndWaitForRejectionAsync(configs[2]));
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(() => OpenAndWaitForRejectionAsync(configs[2]));
 
         Assert.That(error!.Setting, Is.EqualTo("DataDirectory"), error.Message);
         Assert.That(Text(await nodes[0].GetAsync(Bytes("k"))), Is.EqualTo("v"));
@@ -351,7 +353,7 @@ public sealed class FormationTests
         Directory.Delete(configs[2].DataDirectory!, recursive: true);
         Directory.Move(configs[2].DataDirectory! + ".copy", configs[2].DataDirectory!);
         await using Nodes again = Nodes.Open(configs[..2]);
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => OpenAndWaitForRejectionAsync(configs[2]));
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(() => OpenAndWaitForRejectionAsync(configs[2]));
 
         Assert.That(error!.Setting, Is.EqualTo("DataDirectory"), error.Message);
         await again.WaitUntilReadyAsync();

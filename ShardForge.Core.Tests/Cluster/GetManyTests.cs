@@ -103,16 +103,16 @@ public sealed class GetManyTests
     {
         ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { KeyBytesMax = 8 } });
         Assert.That(await node.GetManyAsync([]), Is.Empty);
-        LimitExceededException? tooLong = Assert.ThrowsAsync<LimitExceededException>(
+        LimitExceededException? tooLong = await Assert.ThrowsAsync<LimitExceededException>(
             async () => await node.GetManyAsync([Bytes("a"), new byte[9]]));
         Assert.That((tooLong!.Limit, tooLong.Maximum, tooLong.Actual), Is.EqualTo((nameof(Limits.KeyBytesMax), 8L, 9L)));
-        Assert.ThrowsAsync<ArgumentNullException>(async () => await node.GetManyAsync(null!));
-        Assert.ThrowsAsync<OperationCanceledException>(
+        await Assert.ThrowsAsync<ArgumentNullException>(async () => await node.GetManyAsync(null!));
+        await Assert.ThrowsAsync<OperationCanceledException>(
             async () => await node.GetManyAsync([Bytes("a")], cancellationToken: new CancellationToken(canceled: true)));
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
             async () => await node.GetManyAsync([Bytes("a")], new ReadOptions { At = DateTimeOffset.UtcNow.AddHours(1) }));
         await node.DisposeAsync();
-        Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.GetManyAsync([Bytes("a")]));
+        await Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.GetManyAsync([Bytes("a")]));
     }
 
     [Category("Slow")]
@@ -121,7 +121,7 @@ public sealed class GetManyTests
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
         cluster.Partition([0], [1, 2]);
-        ShardForgeException? error = Assert.ThrowsAsync<ShardUnavailableException>(
+        ShardForgeException? error = await Assert.ThrowsAsync<ShardUnavailableException>(
             async () => await cluster[0].GetManyAsync([Key(1), Key(2), Key(3)]));
         Assert.That(error!.IsTransient);
     }
@@ -139,8 +139,8 @@ public sealed class GetManyTests
         await transaction.DeleteAsync(Bytes("a"));
         byte[]?[] values = await transaction.GetManyAsync([Bytes("c"), Bytes("b"), Bytes("a"), Bytes("d")]);
         Assert.That(values.Select(Text), Is.EqualTo(new[] { "own", "1", null, null }));
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.CommitAsync());
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await transaction.GetManyAsync([Bytes("a")]));
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.CommitAsync());
+        await Assert.ThrowsAsync<InvalidOperationException>(async () => await transaction.GetManyAsync([Bytes("a")]));
     }
 
     private static ReadOnlyMemory<byte> Key(int i) => Bytes($"key-{i:0000}");

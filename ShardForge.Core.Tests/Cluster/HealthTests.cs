@@ -135,7 +135,7 @@ public sealed class HealthTests
         await WriteAllShardsAsync(cluster[1]);
         cluster.FilesOf(0).FailWhen(static operation =>
             operation.Kind == FileOperationKind.Flush && operation.Path.EndsWith(".sst", StringComparison.Ordinal));
-        Assert.CatchAsync<ShardForgeException>(() => cluster[0].Admin.CompactAsync());
+        await Assert.CatchAsync<ShardForgeException>(() => cluster[0].Admin.CompactAsync());
         await WriteAllShardsAsync(cluster[1]);
 
         Assert.That((await cluster[2].UntilProblemAsync(HealthProblemKinds.DiskFailing)).Node, Is.EqualTo("node-1"));

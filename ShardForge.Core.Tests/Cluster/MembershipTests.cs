@@ -62,7 +62,7 @@ public sealed class MembershipTests
         await UntilAsync(
             () => cluster[0].GetStatus().Problems.Any(static problem => problem.Contains("removed from", StringComparison.Ordinal)),
             "the removed node to say so");
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].WaitUntilReadyAsync());
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].WaitUntilReadyAsync());
         Assert.That(error!.Message, Does.Contain("node-1"));
         await cluster.KillAsync(0);
         await writer.AdvanceAsync(20);

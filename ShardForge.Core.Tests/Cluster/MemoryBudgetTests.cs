@@ -73,7 +73,7 @@ public sealed class MemoryBudgetTests
     }
 
     [Test]
-    public void A_budget_that_is_too_small_is_refused_with_the_limit_that_does_not_fit()
+    public async Task A_budget_that_is_too_small_is_refused_with_the_limit_that_does_not_fit()
     {
         (ShardForgeConfig Config, string Names)[] cases =
         [
@@ -88,8 +88,8 @@ public sealed class MemoryBudgetTests
         ];
         foreach ((ShardForgeConfig config, string names) in cases)
         {
-            ConfigurationException error = Assert.ThrowsAsync<ConfigurationException>(
-                async () => await ShardForgeCluster.OpenAsync(config))!;
+            ConfigurationException error = (await Assert.ThrowsAsync<ConfigurationException>(
+                async () => await ShardForgeCluster.OpenAsync(config)))!;
             Assert.That(error.Setting, Is.EqualTo(nameof(ShardForgeConfig.MemoryBytes)));
             Assert.That(error.Message, Does.Contain(names));
         }
@@ -106,11 +106,11 @@ public sealed class MemoryBudgetTests
         await first.PutAsync("b"u8.ToArray(), new byte[MiB]);
         Assert.That(await UseOfAsync(node, Transactions), Is.AtLeast(12 * MiB));
 
-        LimitExceededException tooLarge = Assert.ThrowsAsync<LimitExceededException>(
-            async () => await first.PutAsync("c"u8.ToArray(), new byte[2 * MiB]))!;
+        LimitExceededException tooLarge = (await Assert.ThrowsAsync<LimitExceededException>(
+            async () => await first.PutAsync("c"u8.ToArray(), new byte[2 * MiB])))!;
         Assert.That(tooLarge.Limit, Is.EqualTo(nameof(ShardForgeConfig.MemoryBytes)));
-        OverloadedException crowded = Assert.ThrowsAsync<OverloadedException>(
-            async () => await second.PutAsync("d"u8.ToArray(), new byte[3 * MiB / 2]))!;
+        OverloadedException crowded = (await Assert.ThrowsAsync<OverloadedException>(
+            async () => await second.PutAsync("d"u8.ToArray(), new byte[3 * MiB / 2])))!;
         Assert.That(crowded.Reason, Is.EqualTo(OverloadReason.Memory));
 
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
@@ -134,8 +134,8 @@ public sealed class MemoryBudgetTests
         byte[] value = new byte[95];
         for (int i = 0; i < 80_000; i++)
             await transaction.PutAsync(TestData.Bytes($"{i + 10_000}"), value);
-        LimitExceededException error = Assert.ThrowsAsync<LimitExceededException>(
-            async () => await transaction.PutAsync("z"u8.ToArray(), new byte[MiB]))!;
+        LimitExceededException error = (await Assert.ThrowsAsync<LimitExceededException>(
+            async () => await transaction.PutAsync("z"u8.ToArray(), new byte[MiB])))!;
         Assert.That(error.Limit, Is.EqualTo(nameof(Limits.TransactionBytesMax)));
     }
 

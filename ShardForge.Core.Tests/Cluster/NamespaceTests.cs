@@ -63,7 +63,7 @@ public sealed class NamespaceTests
         byte[]?[] locked = await first.Inner.GetForUpdateAsync([Row(1)], CancellationToken.None);
         Assert.That(Text(locked[0]), Is.EqualTo("row"));
         second.Inner.Put(Row(1), Bytes("second"));
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await second.CommitAsync());
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await second.CommitAsync());
         first.Inner.Put(Row(1), Bytes("first"));
         await first.CommitAsync();
 
@@ -105,7 +105,7 @@ public sealed class NamespaceTests
             Assert.That(await RowsAsync(reader, RowsOf(11, 22_010), options), Is.EquivalentTo(new[] { 1, 9 }));
         }
 
-        Assert.ThrowsAsync<ShardUnavailableException>(async () => await RowsAsync(reader, AllRows, s_forward));
+        await Assert.ThrowsAsync<ShardUnavailableException>(async () => await RowsAsync(reader, AllRows, s_forward));
 
         // The same holds outside a transaction.
         List<byte[]> outside = [];
@@ -319,7 +319,8 @@ public sealed class NamespaceTests
             async () => await transaction.PutAsync(row, value, new WriteOptions { TimeToLive = TimeSpan.FromHours(1) }),
         ];
         for (int i = 0; i < calls.Length; i++)
-            Assert.That(Assert.CatchAsync<ArgumentException>(() => calls[i](), $"call {i}")!.Message, Does.Contain("reserved for rows"));
+            Assert.That((await Assert.CatchAsync<ArgumentException>(() => calls[i](), $"call {i}"))!.Message,
+                Does.Contain("reserved for rows"));
         await transaction.CommitAsync();
     }
 

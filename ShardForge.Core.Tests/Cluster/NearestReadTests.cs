@@ -31,10 +31,10 @@ public sealed class NearestReadTests
             await ScanAsync(cluster[node], KeyRange.All, new ScanOptions { MaxStaleness = s_long, Reverse = true, Limit = 2 }),
             Is.EqualTo(new[] { "key-0019=19", "key-0018=18" }));
         await Task.Delay(5);
-        Assert.ThrowsAsync<ShardUnavailableException>(
+        await Assert.ThrowsAsync<ShardUnavailableException>(
             async () => await cluster[node].GetAsync(Key(0), new ReadOptions { MaxStaleness = TimeSpan.FromMilliseconds(1) }),
             "older than the bound");
-        Assert.ThrowsAsync<ShardUnavailableException>(async () => await cluster[node].GetAsync(Key(0)), "never by default");
+        await Assert.ThrowsAsync<ShardUnavailableException>(async () => await cluster[node].GetAsync(Key(0)), "never by default");
     }
 
     // A read must see every write that was acknowledged more than the bound before it began, measured on one clock. Cross-shard batches
@@ -116,18 +116,18 @@ public sealed class NearestReadTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         foreach (TimeSpan bound in new[] { TimeSpan.Zero, TimeSpan.FromSeconds(-1), TimeSpan.FromHours(1) })
         {
-            Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
                 async () => await node.GetAsync(Key(0), new ReadOptions { MaxStaleness = bound }));
-            Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
                 async () => await node.GetManyAsync([Key(0)], new ReadOptions { MaxStaleness = bound }));
-            Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
                 async () => await ScanAsync(node, KeyRange.All, new ScanOptions { MaxStaleness = bound }));
         }
 
         ReadOptions both = new() { MaxStaleness = s_long, AtTimestamp = (await node.GetFeedPositionAsync()).Timestamp };
-        Assert.ThrowsAsync<ArgumentException>(async () => await node.GetAsync(Key(0), both));
-        Assert.ThrowsAsync<ArgumentException>(async () => await node.GetManyAsync([Key(0)], both));
-        Assert.ThrowsAsync<ArgumentException>(async () =>
+        await Assert.ThrowsAsync<ArgumentException>(async () => await node.GetAsync(Key(0), both));
+        await Assert.ThrowsAsync<ArgumentException>(async () => await node.GetManyAsync([Key(0)], both));
+        await Assert.ThrowsAsync<ArgumentException>(async () =>
             await ScanAsync(node, KeyRange.All, new ScanOptions { MaxStaleness = s_long, At = DateTimeOffset.UtcNow.AddSeconds(-1) }));
         await node.PutAsync(Key(0), Bytes("alone"));
         Assert.That(

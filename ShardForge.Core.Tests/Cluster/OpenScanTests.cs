@@ -56,7 +56,7 @@ public sealed class OpenScanTests
         }
 
         await UntilAsync(() => node.GetStatus().Problems.Count == 0, "it keeps nothing any more");
-        HistoryGoneException? gone = Assert.ThrowsAsync<HistoryGoneException>(async () => await still.MoveNextAsync());
+        HistoryGoneException? gone = await Assert.ThrowsAsync<HistoryGoneException>(async () => await still.MoveNextAsync());
         Assert.That(gone!.Message, Does.Contain("stood still"));
         int rest = 0;
         while (await moving.MoveNextAsync())

@@ -110,7 +110,7 @@ public sealed class ParallelImportTests
         using CancellationTokenSource cancelling = new();
         ValueTask waiting = waiter.PutAsync("c"u8.ToArray(), new byte[MiB], cancellationToken: cancelling.Token);
         await cancelling.CancelAsync();
-        Assert.CatchAsync<OperationCanceledException>(waiting.AsTask);
+        await Assert.CatchAsync<OperationCanceledException>(waiting.AsTask);
         Assert.That(await waiter.GetAsync("c"u8.ToArray()), Is.Null);
         await AnswerAsync(session, "set statement_timeout = 50");
         Assert.That(await AnswerAsync(session, "insert into t select i, repeat('x', 1000) from generate_series(1, 500) i"),

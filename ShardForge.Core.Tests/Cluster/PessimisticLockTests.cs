@@ -40,7 +40,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         Assert.That(await optimist.GetAsync(Bytes("k")), Is.EqualTo(Number(1)));
         Assert.That(await ScanAsync(node, KeyRange.All), Has.Count.EqualTo(1));
         await optimist.PutAsync(Bytes("k"), Number(5));
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await optimist.CommitAsync());
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await optimist.CommitAsync());
         Assert.That((add.IsCompleted, locked.IsCompleted, put.IsCompleted), Is.EqualTo((false, false, false)));
 
         if (commits)
@@ -105,7 +105,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         // The transaction has read at its snapshot, so the snapshot cannot advance. Locking a key that has changed since would be
         // inconsistent with it.
         await node.PutAsync(Bytes("d"), Bytes("2"));
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.GetForUpdateAsync(Bytes("d")));
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.GetForUpdateAsync(Bytes("d")));
         Assert.That(Text(await transaction.GetForUpdateAsync(Bytes("c"))), Is.EqualTo("1"));
         foreach (string key in (string[])["a", "b", "c", "missing"])
             await transaction.PutAsync(Bytes(key), Bytes("3"));
@@ -114,9 +114,9 @@ public sealed class PessimisticLockTests(bool takesLocks)
         Assert.That(await ScanAsync(node, KeyRange.All), Is.EqualTo(new[] { "a=3", "b=3", "c=3", "d=3", "missing=3" }));
 
         await reader.RollbackAsync();
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await reader.GetForUpdateAsync(Bytes("a")));
+        await Assert.ThrowsAsync<InvalidOperationException>(async () => await reader.GetForUpdateAsync(Bytes("a")));
         await using ShardForgeTransaction earlier = await node.BeginTransactionAsync(new TransactionOptions { AtTimestamp = begun });
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await earlier.GetForUpdateAsync(Bytes("a")));
+        await Assert.ThrowsAsync<InvalidOperationException>(async () => await earlier.GetForUpdateAsync(Bytes("a")));
     }
 
     [Test]
@@ -129,7 +129,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         Task<byte[]?> waiting = waiter.GetForUpdateAsync(Bytes("k"), cancel.Token).AsTask();
         await UntilAsync(() => Claims(node) == 2, "it waits");
         await cancel.CancelAsync();
-        Assert.CatchAsync<OperationCanceledException>(async () => await waiting);
+        await Assert.CatchAsync<OperationCanceledException>(async () => await waiting);
         await UntilAsync(() => Claims(node) == 1, "it has left");
         await waiter.GetForUpdateAsync(Bytes("other"));
         await waiter.PutAsync(Bytes("other"), Bytes("x"));
@@ -148,11 +148,11 @@ public sealed class PessimisticLockTests(bool takesLocks)
         await using ShardForgeTransaction hurried = await node.BeginTransactionAsync(
             new TransactionOptions { Timeout = TimeSpan.FromMilliseconds(200) });
         await holder.GetForUpdateAsync(Bytes("k"));
-        TransactionConflictException? conflict = Assert.ThrowsAsync<TransactionConflictException>(
+        TransactionConflictException? conflict = await Assert.ThrowsAsync<TransactionConflictException>(
             () => PassTimeAsync(waiter.GetForUpdateAsync(Bytes("k")).AsTask()));
         Assert.That(conflict!.Message, Does.Contain("6B").And.Contain("could not be taken"));
-        Assert.ThrowsAsync<TransactionTimeoutException>(() => PassTimeAsync(hurried.GetForUpdateAsync(Bytes("k")).AsTask()));
-        Assert.CatchAsync<ShardForgeException>(() => PassTimeAsync(node.PutAsync(Bytes("k"), Bytes("x")).AsTask()));
+        await Assert.ThrowsAsync<TransactionTimeoutException>(() => PassTimeAsync(hurried.GetForUpdateAsync(Bytes("k")).AsTask()));
+        await Assert.CatchAsync<ShardForgeException>(() => PassTimeAsync(node.PutAsync(Bytes("k"), Bytes("x")).AsTask()));
         await holder.RollbackAsync();
         await waiter.GetForUpdateAsync(Bytes("k"));
 
@@ -175,10 +175,11 @@ public sealed class PessimisticLockTests(bool takesLocks)
             new ShardForgeConfig { ShardCount = 1, Limits = new Limits { ShardLocksMax = 3, TransactionLocksMax = 2 } });
         await using ShardForgeTransaction first = await node.BeginTransactionAsync(), second = await node.BeginTransactionAsync();
         await first.GetForUpdateAsync([Bytes("a"), Bytes("b")]);
-        LimitExceededException? limit = Assert.ThrowsAsync<LimitExceededException>(async () => await first.GetForUpdateAsync(Bytes("c")));
+        LimitExceededException? limit =
+            await Assert.ThrowsAsync<LimitExceededException>(async () => await first.GetForUpdateAsync(Bytes("c")));
         Assert.That(limit!.Limit, Is.EqualTo("TransactionLocksMax"));
         await second.GetForUpdateAsync(Bytes("c"));
-        OverloadedException? full = Assert.ThrowsAsync<OverloadedException>(async () => await second.GetForUpdateAsync(Bytes("d")));
+        OverloadedException? full = await Assert.ThrowsAsync<OverloadedException>(async () => await second.GetForUpdateAsync(Bytes("d")));
         Assert.That(full!.Message, Does.Contain("ShardLocksMax"));
         await first.RollbackAsync();
         await UntilAsync(() => Claims(node) == 1, "its locks are given back");
@@ -201,7 +202,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
             await transactions[i].CommitAsync();
         })];
         Task victim = await Task.WhenAny(waiting).WaitAsync(TimeSpan.FromSeconds(30));
-        DeadlockException? deadlock = Assert.ThrowsAsync<DeadlockException>(async () => await victim);
+        DeadlockException? deadlock = await Assert.ThrowsAsync<DeadlockException>(async () => await victim);
         Assert.That(deadlock!.IsTransient);
         foreach (string key in keys)
             Assert.That(deadlock.Message, Does.Contain($"at key {Convert.ToHexString(Bytes(key))} "));
@@ -285,7 +286,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         for (int i = 0; i < 6; i++)
             await holder.PutAsync(Bytes($"beside{i}"), Bytes("ours"));
         if (somebodyWrites)
-            Assert.ThrowsAsync<TransactionConflictException>(async () => await holder.CommitAsync());
+            await Assert.ThrowsAsync<TransactionConflictException>(async () => await holder.CommitAsync());
         else
             await holder.CommitAsync();
         Assert.That(Text(await cluster[client].GetAsync(key)), Is.EqualTo(somebodyWrites ? "theirs" : writesLockedKey ? "ours" : null));
@@ -309,7 +310,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
         await cluster[client].WriteAsync(new WriteBatch().Put(key, Bytes("new")).Put(other, Bytes("new")));
         Assert.That(Text(await holder.GetForUpdateAsync(other)), Is.EqualTo("new"));
         // The transaction has seen only one half of the batch.
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await holder.CommitAsync());
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await holder.CommitAsync());
     }
 
     [Category("Slow")]

@@ -25,7 +25,7 @@ public sealed class PlacementRuleTests
         await UntilAsync(() => !ShardsOn(cluster[0], "node-3").Any(), Patience, "the replicas leave the third node");
         await cluster[0].UntilHealthyAsync();
         Assert.That(await cluster[2].GetStringAsync("k"), Is.EqualTo("v"));
-        Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].Settings.SetAsync(ClusterSetting.ReplicationFactor, 3));
+        await Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].Settings.SetAsync(ClusterSetting.ReplicationFactor, 3));
 
         // No shard gives up a replica for a rule that cannot be met.
         disks[1] = "hdd";
@@ -53,11 +53,12 @@ public sealed class PlacementRuleTests
         })
         {
             Assert.That((await cluster[0].Admin.SetSettingAsync(name, value, dryRun: true)).IsPossible, Is.False, value);
-            ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].Settings.SetAsync(name, value));
+            ConfigurationException? error =
+                await Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].Settings.SetAsync(name, value));
             Assert.That(error!.Message, Does.Contain("each shard needs 2 replicas. Nothing was changed."));
         }
 
-        Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].Settings.SetAsync("replica.forbid", "rack"));
+        await Assert.ThrowsAsync<ConfigurationException>(() => cluster[0].Settings.SetAsync("replica.forbid", "rack"));
         Assert.That(await cluster[0].Settings.GetHistoryAsync(), Is.Empty);
         Assert.That((await cluster[0].Admin.SetSettingAsync("replica.require", "rack=a,rack=b", dryRun: true)).Moves, Has.Count.EqualTo(2));
         Assert.That((await cluster[0].Admin.SetSettingAsync("replica.forbid", "rack=c", dryRun: true)).Moves, Has.Count.EqualTo(2));

@@ -21,7 +21,7 @@ public sealed class ReadinessTests
             static operation => operation.Kind == FileOperationKind.Flush && operation.Path.EndsWith(".seg", StringComparison.Ordinal));
         Assert.That(async () => await node.PutAsync(Bytes("k"), Bytes("v")), Throws.InstanceOf<ShardForgeException>());
 
-        ShardForgeException? error = Assert.ThrowsAsync<ShardForgeException>(
+        ShardForgeException? error = await Assert.ThrowsAsync<ShardForgeException>(
             async () => await node.WaitUntilReadyAsync().WaitAsync(TimeSpan.FromSeconds(30)));
         Assert.That(error!.InnerException, Is.InstanceOf<IOException>());
         Assert.That(error.Message, Does.Contain("has stopped: The node log in").And.Contain("fails (planned)"));

@@ -22,7 +22,7 @@ public sealed class RemovalTests
 
         foreach (string living in (string[])["node-1", "node-2"])
         {
-            MajorityAtRiskException? error = Assert.ThrowsAsync<MajorityAtRiskException>(
+            MajorityAtRiskException? error = await Assert.ThrowsAsync<MajorityAtRiskException>(
                 () => cluster[0].RemoveNodeAsync(living).WaitAsync(s_limit));
             Assert.That(error!.Message, Does.Contain("Bring node-3 back").And.Contain("Nothing was changed"));
         }
@@ -90,7 +90,7 @@ public sealed class RemovalTests
             () => cluster[0].GetStatus().Shards.Count(static shard => Has(shard, "node-4") && !Has(shard, "node-3")) == 3,
             "the new node to have the replicas of the dead one");
         Assert.That(
-            cluster[0].GetStatus().Shards, Is.All.Matches<ShardGroupStatus>(static shard => Has(shard, "node-1") && Has(shard, "node-2")),
+            cluster[0].GetStatus().Shards, Is.All.Matches<ShardGroupStatus>(static shard => Has(shard!, "node-1") && Has(shard!, "node-2")),
             "those of the living ones stay");
         await writer.AdvanceAsync(10);
         await writer.CheckAsync(3);

@@ -34,10 +34,11 @@ public sealed class SettingsTests
     public async Task An_invalid_setting_is_rejected_and_changes_nothing()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
-        ConfigurationException unknown = Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.windw", "1h"))!;
+        ConfigurationException unknown =
+            (await Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.windw", "1h")))!;
         Assert.That(unknown.Message, Does.Contain("history.window"));
-        Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.window", "long"));
-        Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync(ClusterSetting.ReplicationFactor, 0));
+        await Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.window", "long"));
+        await Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync(ClusterSetting.ReplicationFactor, 0));
         Assert.That(await node.Settings.GetHistoryAsync(), Is.Empty);
         Assert.That((await node.Settings.ListAsync()).Select(static setting => setting.IsChanged), Has.All.False);
     }
@@ -91,7 +92,7 @@ public sealed class SettingsTests
         await cluster[1].Admin.DrainNodeAsync(drained, ends: true);
         await UntilAsync(() => cluster[1].GetStatus().Shards.Any(shard => shard.LeaderNodeId == drained), TimeSpan.FromMinutes(1),
             "it leads again");
-        Assert.ThrowsAsync<InvalidOperationException>(() => cluster[1].Admin.DrainNodeAsync("nobody"));
+        await Assert.ThrowsAsync<InvalidOperationException>(() => cluster[1].Admin.DrainNodeAsync("nobody"));
     }
 
     [Test]
@@ -125,6 +126,6 @@ public sealed class SettingsTests
         Assert.That(await node.GetAsync(Bytes("a"), new ReadOptions { AtTimestamp = then }), Is.Not.Null);
         await node.Settings.SetAsync("history.window", "1s");
         await UntilAsync(() => node.Node.Replicas.Single().HistoryLimit > then, "the limit of history passes the old value");
-        Assert.ThrowsAsync<HistoryGoneException>(() => node.GetAsync(Bytes("a"), new ReadOptions { AtTimestamp = then }).AsTask());
+        await Assert.ThrowsAsync<HistoryGoneException>(() => node.GetAsync(Bytes("a"), new ReadOptions { AtTimestamp = then }).AsTask());
     }
 }

@@ -19,7 +19,8 @@ public sealed class SharedDirectoryTests
     {
         using TempFolder folder = new();
         await using ShardForgeCluster owner = await OpenAsync(Sharing(folder));
-        Assert.That(Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync(Sharing(folder) with { ShareDirectory = false }))!.Message,
+        Assert.That((await Assert.ThrowsAsync<ConfigurationException>(() =>
+            OpenAsync(Sharing(folder) with { ShareDirectory = false })))!.Message,
             Does.Contain("ShareDirectory"));
     }
 

@@ -343,9 +343,9 @@ public sealed class SingleNodeTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
         byte[] longKey = new byte[8193];
 
-        LimitExceededException? key = Assert.ThrowsAsync<LimitExceededException>(async () => await node.PutAsync(longKey, default));
-        LimitExceededException? read = Assert.ThrowsAsync<LimitExceededException>(async () => await node.GetAsync(longKey));
-        LimitExceededException? value = Assert.ThrowsAsync<LimitExceededException>(
+        LimitExceededException? key = await Assert.ThrowsAsync<LimitExceededException>(async () => await node.PutAsync(longKey, default));
+        LimitExceededException? read = await Assert.ThrowsAsync<LimitExceededException>(async () => await node.GetAsync(longKey));
+        LimitExceededException? value = await Assert.ThrowsAsync<LimitExceededException>(
             async () => await node.PutAsync(Bytes("k"), new byte[(16 * 1024 * 1024) + 1]));
 
         Assert.Multiple(() =>
@@ -364,7 +364,7 @@ public sealed class SingleNodeTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { Limits = new Limits { ValueBytesMax = 10 } });
         Assert.That(await node.AppendAsync(Bytes("k"), new byte[10]), Is.EqualTo(10));
-        LimitExceededException? error = Assert.ThrowsAsync<LimitExceededException>(
+        LimitExceededException? error = await Assert.ThrowsAsync<LimitExceededException>(
             async () => await node.AppendAsync(Bytes("k"), new byte[3]));
         Assert.That((error!.Limit, error.Maximum, error.Actual), Is.EqualTo(("ValueBytesMax", 10L, 13L)));
     }
@@ -396,11 +396,11 @@ public sealed class SingleNodeTests
         await node.DisposeAsync();
         node.Dispose();
 
-        Assert.Multiple(() =>
+        await Assert.MultipleAsync(async () =>
         {
-            Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.GetAsync(Bytes("k")));
-            Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.PutAsync(Bytes("k"), Bytes("v")));
-            Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.BeginTransactionAsync());
+            await Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.GetAsync(Bytes("k")));
+            await Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.PutAsync(Bytes("k"), Bytes("v")));
+            await Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.BeginTransactionAsync());
             Assert.Throws<ObjectDisposedException>(() => node.GetStatus());
         });
     }
@@ -412,7 +412,7 @@ public sealed class SingleNodeTests
         using CancellationTokenSource source = new();
         await source.CancelAsync();
 
-        Assert.CatchAsync<OperationCanceledException>(async () => await node.PutAsync(Bytes("k"), Bytes("v"), null, source.Token));
+        await Assert.CatchAsync<OperationCanceledException>(async () => await node.PutAsync(Bytes("k"), Bytes("v"), null, source.Token));
 
         Assert.That(await node.GetAsync(Bytes("k")), Is.Null);
     }

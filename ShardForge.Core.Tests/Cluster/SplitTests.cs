@@ -420,7 +420,7 @@ public sealed class SplitTests
 
         await cluster.KillAsync(1);
         await cluster.KillAsync(2);
-        ShardUnavailableException? error = Assert.ThrowsAsync<ShardUnavailableException>(
+        ShardUnavailableException? error = await Assert.ThrowsAsync<ShardUnavailableException>(
             () => cluster[0].SplitShardAsync(2).WaitAsync(s_splitLimit));
         Assert.That(error!.IsTransient, Is.True);
     }

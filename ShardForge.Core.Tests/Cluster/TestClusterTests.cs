@@ -122,7 +122,7 @@ public sealed class TestClusterTests
         await cluster[other].PutAsync(key, Bytes("2"));
 
         Assert.That(Text(await cluster[other].GetAsync(key)), Is.EqualTo("2"));
-        Assert.ThrowsAsync<ShardUnavailableException>(async () => await cluster[leader].GetAsync(key), "a stale read would be worse");
+        await Assert.ThrowsAsync<ShardUnavailableException>(async () => await cluster[leader].GetAsync(key), "a stale read would be worse");
         cluster.Heal();
         Assert.That(Text(await cluster[leader].GetAsync(key)), Is.EqualTo("2"));
     }
@@ -137,7 +137,8 @@ public sealed class TestClusterTests
         await cluster.KillAsync(1);
         await cluster.KillAsync(2);
 
-        ShardForgeException? error = Assert.CatchAsync<ShardForgeException>(async () => await cluster[0].PutAsync(Bytes("k"), Bytes("2")));
+        ShardForgeException? error =
+            await Assert.CatchAsync<ShardForgeException>(async () => await cluster[0].PutAsync(Bytes("k"), Bytes("2")));
 
         Assert.That(error, Is.InstanceOf<ShardUnavailableException>().Or.InstanceOf<OutcomeUnknownException>());
         await cluster.RestartAsync(1);
@@ -286,7 +287,7 @@ public sealed class TestClusterTests
             }
         }
 
-        Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.GetAsync(Bytes("k")));
+        await Assert.ThrowsAsync<ObjectDisposedException>(async () => await node.GetAsync(Bytes("k")));
     }
 
     [Category("Slow")]
@@ -299,9 +300,9 @@ public sealed class TestClusterTests
         await UntilServedAsync(async () => await cluster[node].PutAsync(Bytes("k"), Bytes("before")));
         cluster.BlockLink(leader, node);
         cluster.BlockLink((leader + 2) % 3, node);
-        OutcomeUnknownException? unknown = Assert.ThrowsAsync<OutcomeUnknownException>(
+        OutcomeUnknownException? unknown = await Assert.ThrowsAsync<OutcomeUnknownException>(
             async () => await cluster[node].PutAsync(Bytes("k"), Bytes("v")));
-        Assert.ThrowsAsync<ShardUnavailableException>(() => unknown!.ResolveAsync());
+        await Assert.ThrowsAsync<ShardUnavailableException>(() => unknown!.ResolveAsync());
         cluster.Heal();
         bool isWritten = false;
         await UntilServedAsync(async () => isWritten = await unknown!.ResolveAsync());

@@ -82,16 +82,16 @@ public sealed class TimeToLiveTests
         foreach (TimeSpan life in (TimeSpan[])[TimeSpan.Zero, TimeSpan.FromTicks(-1), TimeSpan.MaxValue, TimeSpan.FromDays(36_501)])
         {
             WriteOptions options = new() { TimeToLive = life };
-            Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await node.PutAsync(Bytes("k"), Bytes("v"), options));
-            Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await node.PutAsync(Bytes("k"), Bytes("v"), options));
+            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
                 async () => await node.CompareAndSetAsync(Bytes("k"), null, Bytes("v"), options, CancellationToken.None));
             Assert.Throws<ArgumentOutOfRangeException>(() => new WriteBatch().Put(Bytes("k"), Bytes("v"), life));
             await using ShardForgeTransaction transaction = await node.BeginTransactionAsync();
-            Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await transaction.PutAsync(Bytes("k"), Bytes("v"), options));
-            Assert.ThrowsAsync<ArgumentException>(async () => await transaction.DeleteAsync(Bytes("k"), s_hour));
+            await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await transaction.PutAsync(Bytes("k"), Bytes("v"), options));
+            await Assert.ThrowsAsync<ArgumentException>(async () => await transaction.DeleteAsync(Bytes("k"), s_hour));
         }
 
-        Assert.ThrowsAsync<ArgumentException>(async () => await node.DeleteAsync(Bytes("k"), s_hour));
+        await Assert.ThrowsAsync<ArgumentException>(async () => await node.DeleteAsync(Bytes("k"), s_hour));
         Assert.That(await node.GetAsync(Bytes("k")), Is.Null);
         await node.PutAsync(Bytes("k"), Bytes("v"), new WriteOptions { TimeToLive = TimeSpan.FromDays(36_500) });
         Assert.That(Text(await node.GetAsync(Bytes("k"))), Is.EqualTo("v"));
@@ -114,7 +114,7 @@ public sealed class TimeToLiveTests
             while (await node.GetAsync(key) is not null)
                 await Task.Yield();
             await transaction.PutAsync(key, Bytes("2"));
-            Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.CommitAsync());
+            await Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.CommitAsync());
             break;
         }
     }

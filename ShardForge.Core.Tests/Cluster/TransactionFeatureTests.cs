@@ -79,7 +79,7 @@ public sealed class TransactionFeatureTests
         Assert.That(await node.MaxAsync(Bytes("max"), long.MinValue), Is.EqualTo(15 * 19));
         Assert.That(await node.MinAsync(Bytes("min"), long.MaxValue), Is.EqualTo(-15 * 19));
         Assert.That(await node.AppendAsync(Bytes("text"), default), Is.EqualTo(320));
-        ShardForgeException? error = Assert.ThrowsAsync<ShardForgeException>(async () => await node.AddAsync(Bytes("text"), 1));
+        ShardForgeException? error = await Assert.ThrowsAsync<ShardForgeException>(async () => await node.AddAsync(Bytes("text"), 1));
         Assert.That(error!.IsTransient, Is.False);
         Assert.That((await node.GetAsync(Bytes("text")))!, Has.Length.EqualTo(320));
     }
@@ -94,7 +94,7 @@ public sealed class TransactionFeatureTests
         Assert.That(Text(await node.GetAsync(Bytes("a"), new ReadOptions { At = moment })), Is.EqualTo("old"));
         Assert.That(Text(await node.GetAsync(Bytes("a"))), Is.EqualTo("new"));
         Assert.That(await ScanAsync(node, KeyRange.All, new ScanOptions { At = moment }), Is.EqualTo(new[] { "a=old", "b=old" }));
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
             async () => await node.GetAsync(Bytes("a"), new ReadOptions { At = DateTimeOffset.UtcNow.AddHours(1) }));
     }
 
@@ -122,18 +122,18 @@ public sealed class TransactionFeatureTests
         await using ShardForgeTransaction earlier = await node.BeginTransactionAsync(new TransactionOptions { AtTimestamp = committed });
         Assert.That(await ScanAsync(earlier, KeyRange.All), Is.EqualTo(new[] { "a=old", "b=old" }));
         Assert.That(Text(await earlier.GetAsync(Bytes("b"))), Is.EqualTo("old"));
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await earlier.PutAsync(Bytes("a"), Bytes("x")));
+        await Assert.ThrowsAsync<InvalidOperationException>(async () => await earlier.PutAsync(Bytes("a"), Bytes("x")));
         await earlier.CommitAsync();
         Assert.That(earlier.CommitTimestamp, Is.EqualTo(committed));
 
         Timestamp later = new(committed.Value + (1UL << 40));
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
             async () => await node.GetAsync(Bytes("a"), new ReadOptions { AtTimestamp = later }));
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
             async () => await node.BeginTransactionAsync(new TransactionOptions { AtTimestamp = later }));
-        Assert.ThrowsAsync<ArgumentException>(
+        await Assert.ThrowsAsync<ArgumentException>(
             async () => await node.GetAsync(Bytes("a"), new ReadOptions { At = committed.Time, AtTimestamp = committed }));
-        Assert.ThrowsAsync<ArgumentException>(
+        await Assert.ThrowsAsync<ArgumentException>(
             async () => await node.BeginTransactionAsync(new TransactionOptions { At = committed.Time, AtTimestamp = committed }));
     }
 
@@ -216,7 +216,7 @@ public sealed class TransactionFeatureTests
 
         Assert.That(CountVersions(replica), Is.EqualTo(1), "one version of a; nothing of b, which is deleted");
         Assert.That(await ScanAsync(node, KeyRange.All), Is.EqualTo(new[] { "a=last" }));
-        Assert.ThrowsAsync<HistoryGoneException>(async () => await node.GetAsync(Bytes("a"), new ReadOptions { At = early }));
+        await Assert.ThrowsAsync<HistoryGoneException>(async () => await node.GetAsync(Bytes("a"), new ReadOptions { At = early }));
     }
 
     private static int CountVersions(ShardReplica replica)

@@ -74,7 +74,8 @@ public sealed class TransactionTests(bool sendsRequests)
         await second.PutAsync(Bytes("a/2"), Bytes("second"));
 
         await first.CommitAsync();
-        TransactionConflictException? error = Assert.ThrowsAsync<TransactionConflictException>(async () => await second.CommitAsync());
+        TransactionConflictException? error =
+            await Assert.ThrowsAsync<TransactionConflictException>(async () => await second.CommitAsync());
 
         Assert.That(error!.IsTransient, Is.True);
         Assert.That(await ScanAsync(node, KeyRange.All), Is.EqualTo(new[] { "a/1=first" }));
@@ -94,7 +95,7 @@ public sealed class TransactionTests(bool sendsRequests)
         await first.CommitAsync();
 
         if (isolation == IsolationLevel.Serializable)
-            Assert.ThrowsAsync<TransactionConflictException>(async () => await second.CommitAsync());
+            await Assert.ThrowsAsync<TransactionConflictException>(async () => await second.CommitAsync());
         else
             await second.CommitAsync();
     }
@@ -109,7 +110,7 @@ public sealed class TransactionTests(bool sendsRequests)
         await node.PutAsync(Bytes("a/9"), Bytes("phantom"));
         await transaction.PutAsync(Bytes("a/1"), Bytes("count=0"));
 
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.CommitAsync());
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.CommitAsync());
     }
 
     [Test]
@@ -167,9 +168,9 @@ public sealed class TransactionTests(bool sendsRequests)
         ShardForgeTransaction transaction = await node.BeginTransactionAsync();
         await transaction.CommitAsync();
 
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await transaction.GetAsync(Bytes("a")));
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await transaction.PutAsync(Bytes("a"), Bytes("b")));
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await transaction.CommitAsync());
+        await Assert.ThrowsAsync<InvalidOperationException>(async () => await transaction.GetAsync(Bytes("a")));
+        await Assert.ThrowsAsync<InvalidOperationException>(async () => await transaction.PutAsync(Bytes("a"), Bytes("b")));
+        await Assert.ThrowsAsync<InvalidOperationException>(async () => await transaction.CommitAsync());
         await transaction.RollbackAsync();
         await transaction.DisposeAsync();
         await transaction.RollbackAsync();
@@ -206,7 +207,7 @@ public sealed class TransactionTests(bool sendsRequests)
         await using ShardForgeCluster node = await OpenAsync();
         int attempts = 0;
 
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await node.RunInTransactionAsync(
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await node.RunInTransactionAsync(
             async (transaction, token) =>
             {
                 attempts++;
@@ -225,7 +226,7 @@ public sealed class TransactionTests(bool sendsRequests)
         await using ShardForgeCluster node = await OpenAsync();
         int attempts = 0;
 
-        Assert.ThrowsAsync<InvalidTimeZoneException>(async () => await node.RunInTransactionAsync<int>((_, _) =>
+        await Assert.ThrowsAsync<InvalidTimeZoneException>(async () => await node.RunInTransactionAsync<int>((_, _) =>
         {
             attempts++;
             throw new InvalidTimeZoneException();
@@ -239,9 +240,9 @@ public sealed class TransactionTests(bool sendsRequests)
     {
         await using ShardForgeCluster node = await OpenAsync();
 
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
             async () => await node.BeginTransactionAsync(new TransactionOptions { MaxAttempts = 0 }));
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () =>
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () =>
             await node.RunInTransactionAsync(static (_, _) => Task.FromResult(0), new TransactionOptions { Timeout = TimeSpan.Zero }));
     }
 
@@ -256,7 +257,8 @@ public sealed class TransactionTests(bool sendsRequests)
         await transaction.PutAsync(Bytes("k"), Bytes("v"));
         time.Advance(TimeSpan.FromSeconds(2));
 
-        TransactionTimeoutException? error = Assert.ThrowsAsync<TransactionTimeoutException>(async () => await transaction.CommitAsync());
+        TransactionTimeoutException? error =
+            await Assert.ThrowsAsync<TransactionTimeoutException>(async () => await transaction.CommitAsync());
 
         Assert.That(error!.IsTransient, Is.False);
         Assert.That(await node.GetAsync(Bytes("k")), Is.Null);

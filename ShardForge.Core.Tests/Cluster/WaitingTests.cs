@@ -26,7 +26,7 @@ public sealed class WaitingTests
             "the log to say so");
         await patience.CancelAsync();
 
-        OperationCanceledException? error = Assert.CatchAsync<OperationCanceledException>(() => ready);
+        OperationCanceledException? error = await Assert.CatchAsync<OperationCanceledException>(() => ready);
         Assert.That(error!.CancellationToken, Is.EqualTo(patience.Token));
         Assert.That(error.Message, Does.Contain($"b at {others[0]}").And.Contain($"c at {others[1]}"));
     }
@@ -87,7 +87,8 @@ public sealed class WaitingTests
         await Task.WhenAll(cluster.KillAsync(1), cluster.KillAsync(2));
         await UntilAsync(() => cluster[0].GetStatus().Nodes.Count(static other => !other.IsConnected) == 2, "both to be missed");
 
-        ShardUnavailableException? error = Assert.ThrowsAsync<ShardUnavailableException>(async () => await cluster[0].GetAsync(Bytes("k")));
+        ShardUnavailableException? error =
+            await Assert.ThrowsAsync<ShardUnavailableException>(async () => await cluster[0].GetAsync(Bytes("k")));
 
         Assert.That(error!.Message, Does.Contain("node-2 is not connected").And.Contain("node-3 is not connected"));
     }

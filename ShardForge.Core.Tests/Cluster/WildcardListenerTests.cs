@@ -45,7 +45,7 @@ public sealed class WildcardListenerTests
         await using ShardForgeCluster one = await OpenAsync(Config(folder, 1, IPAddress.Loopback, ports[0]), 1);
         ShardForgeConfig config = Config(folder, 2, IPAddress.Any, ports[1]) with { Join = [new IPEndPoint(IPAddress.Loopback, ports[0])] };
 
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync(config, 2));
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync(config, 2));
 
         Assert.That(error!.Setting, Is.EqualTo("AdvertisedEndPoint"), error.Message);
         Assert.That(one.GetStatus().Nodes, Has.Count.EqualTo(1));

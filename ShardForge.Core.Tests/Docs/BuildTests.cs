@@ -30,7 +30,7 @@ public sealed class BuildTests
         string text = await process.StandardOutput.ReadToEndAsync();
         await process.WaitForExitAsync();
         Assert.That(process.ExitCode, Is.Zero, text);
-        JsonElement properties = JsonDocument.Parse(text).RootElement.GetProperty("Properties");
+        JsonElement properties = JsonElement.Parse(text).GetProperty("Properties");
         return (properties.GetProperty("RunAnalyzers").GetString()!, properties.GetProperty("TreatWarningsAsErrors").GetString()!);
     }
 }

@@ -32,7 +32,7 @@ public sealed class LimitsPageTests
         await using DbCommand tooLarge = db.Sql.CreateCommand(s_statements[limit](size + 1));
 
         await fits.ExecuteNonQueryAsync();
-        ShardForgeSqlException? error = Assert.ThrowsAsync<ShardForgeSqlException>(() => tooLarge.ExecuteNonQueryAsync());
+        ShardForgeSqlException? error = await Assert.ThrowsAsync<ShardForgeSqlException>(() => tooLarge.ExecuteNonQueryAsync());
         Assert.That(error?.SqlState, Is.EqualTo(row[2].Trim('`')));
     }
 

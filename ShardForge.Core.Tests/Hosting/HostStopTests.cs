@@ -61,9 +61,12 @@ public sealed class HostStopTests
     {
         using TestLog log = new();
         Worker worker = new();
-        await using TestHost host = await TestHost.StartAsync(services => services.AddHostedService(_ => worker)
+        TestHost host = await TestHost.StartAsync(services => services.AddHostedService(_ => worker)
             .AddShardForge(new ShardForgeConfig { ShardCount = 1, LoggerFactory = log })
             .Configure<HostOptions>(options => options.BackgroundServiceExceptionBehavior = behavior));
+
+        // A second stop would throw the service's exception again.
+        using IHost stopped = host.Host;
 
         // The callbacks run in reverse order, so the host begins to stop before the node's own is called.
         host.Get<IHostApplicationLifetime>().ApplicationStopping.Register(() => worker.Stopping.Task.Wait(SqlCalls.Limit));
@@ -72,7 +75,7 @@ public sealed class HostStopTests
         await worker.ExecuteTask!.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (!isSaid)
             host.Get<IHostApplicationLifetime>().StopApplication();
-        await shutdown.WaitAsync(SqlCalls.Limit);
+        await Assert.ThatAsync(() => shutdown.WaitAsync(SqlCalls.Limit), isSaid ? Throws.TypeOf(exception) : Throws.Nothing);
         Assert.That(log.With("Node node-1")[^1],
             isSaid ? Does.Match("Worker .* majority .*BackgroundServiceExceptionBehavior") : Does.EndWith("stopped"));
     }

@@ -55,12 +55,12 @@ public sealed class HostingTests
     }
 
     [Test]
-    public void A_bad_setting_fails_the_start_of_the_host_and_names_the_setting()
+    public async Task A_bad_setting_fails_the_start_of_the_host_and_names_the_setting()
     {
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
         builder.Services.AddShardForge(new ShardForgeConfig { NodeId = "" });
         using IHost host = builder.Build();
-        ConfigurationException error = Assert.ThrowsAsync<ConfigurationException>(() => host.StartAsync())!;
+        ConfigurationException error = (await Assert.ThrowsAsync<ConfigurationException>(() => host.StartAsync()))!;
         Assert.That(error.Setting, Is.EqualTo(nameof(ShardForgeConfig.NodeId)));
     }
 

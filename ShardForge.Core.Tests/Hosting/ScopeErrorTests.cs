@@ -161,7 +161,7 @@ public sealed class ScopeErrorTests(int nodes)
         await using ShardForgeConnection session =
             await Db.OpenAsync("""begin isolation level serializable; table "Orders"; insert into log values (1)""");
         await Db.RunAsync("""update "Orders" set n = 1""");
-        ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(() => session.RunAsync("commit"))!;
+        ShardForgeSqlException error = (await Assert.ThrowsAsync<ShardForgeSqlException>(() => session.RunAsync("commit")))!;
         Assert.That(error.Message, Does.EndWith("among transactions"));
         Assert.That(error.TableName, Is.EqualTo("Orders"));
         Assert.That(error.Hint, Does.Contain("ReadCommitted"));

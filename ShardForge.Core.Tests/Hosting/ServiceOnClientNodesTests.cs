@@ -108,7 +108,8 @@ public sealed class ServiceOnClientNodesTests
             }
             catch (Exception error) when (error is TransactionException or ShardForgeException or DbException { SqlState: not "XX000" })
             {
-                await TestContext.Out.WriteLineAsync($"order {id}: {error.GetType().Name}: {error.GetBaseException().Message}");
+                await TestContext.Out.WriteLineAsync($"order {id}: {error.GetType().Name}: {error.GetBaseException().Message}",
+                    CancellationToken.None);
                 if (error is not (TransactionInDoubtException or { InnerException: DbException { SqlState: "40003" } }))
                     _aborted.Enqueue($"{id}");
             }
@@ -130,7 +131,7 @@ public sealed class ServiceOnClientNodesTests
             }
             catch (DbException error) when (error.SqlState is not ("25006" or "XX000"))
             {
-                await TestContext.Out.WriteLineAsync($"invoice {last}: {error.Message}");
+                await TestContext.Out.WriteLineAsync($"invoice {last}: {error.Message}", CancellationToken.None);
             }
         }
     }

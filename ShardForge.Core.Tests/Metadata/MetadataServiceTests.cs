@@ -263,7 +263,7 @@ internal sealed class MetadataServiceTests
             });
         foreach (MetadataService service in (MetadataService[])[joining, forming])
         {
-            ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => service.Formed.WaitAsync(s_limit));
+            ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(() => service.Formed.WaitAsync(s_limit));
             Assert.That(error!.Setting, Is.EqualTo("ClusterName"));
         }
     }
@@ -310,7 +310,7 @@ internal sealed class MetadataServiceTests
     }
 
     [Test]
-    public void Invalid_settings_are_rejected_before_anything_is_written()
+    public async Task Invalid_settings_are_rejected_before_anything_is_written()
     {
         (string Setting, Func<MetadataOptions, MetadataOptions> Change)[] cases =
         [
@@ -326,7 +326,7 @@ internal sealed class MetadataServiceTests
         foreach ((string setting, Func<MetadataOptions, MetadataOptions> change) in cases)
         {
             MetadataNodes nodes = new();
-            ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => nodes.StartAsync(1, change));
+            ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(() => nodes.StartAsync(1, change));
             Assert.That(error!.Setting, Is.EqualTo(setting));
             Assert.That(nodes.DiskOf("n1").ListFiles("/data"), Is.Empty);
         }
@@ -342,7 +342,7 @@ internal sealed class MetadataServiceTests
             [static options => options with { ClusterName = "other" }, static options => options with { NodeId = "n5" }, static options =>
                 options with { KnownClusterId = new Guid(9, 9, 9, new byte[8]) }])
         {
-            ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => nodes.StartAsync(1, change));
+            ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(() => nodes.StartAsync(1, change));
             Assert.That(error!.Setting, Is.EqualTo("DataDirectory"));
         }
     }

@@ -37,7 +37,7 @@ internal sealed class PeerMetadataLinkTests
     {
         InMemoryNetwork wires = new();
         await using Node first = await Node.StartAsync(wires, 1), second = await Node.StartAsync(wires, 2, "other");
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(() => first.Service.Formed.WaitAsync(s_limit));
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(() => first.Service.Formed.WaitAsync(s_limit));
         Assert.That(error!.Setting, Is.EqualTo("ClusterName"));
     }
 

@@ -71,7 +71,7 @@ public sealed class ConnectionSetupTests
         Assert.That(await client.AskAsync("node-2", "secret"u8.ToArray()), Is.EqualTo("secret"u8.ToArray()));
         Assert.That(security.Directions, Is.EquivalentTo(new[] { LinkDirection.Outgoing, LinkDirection.Incoming }));
         PeerNetwork plain = world.Add("node-3", with: options => options with { ConnectTimeout = TimeSpan.FromSeconds(2) });
-        Assert.ThrowsAsync<PeerUnavailableException>(async () => await plain.ProbeAsync(server.ListenEndPoint!, PeerWorld.Patience));
+        await Assert.ThrowsAsync<PeerUnavailableException>(async () => await plain.ProbeAsync(server.ListenEndPoint!, PeerWorld.Patience));
     }
 
     [Test]

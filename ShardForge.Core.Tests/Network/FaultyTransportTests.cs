@@ -61,7 +61,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
         world.Faults.Partition([0], [1, 2]);
         Assert.That(Blocked(world.Faults), Is.EqualTo("01 02 03 10 13 20 23 30 31 32"));
         Assert.That(await nodes[1].AskAsync("n2", "x"u8.ToArray()), Is.EqualTo("x"u8.ToArray()));
-        Assert.ThrowsAsync<PeerUnavailableException>(() => nodes[0].AskAsync("n1", default, timeout: TimeSpan.FromMilliseconds(50)));
+        await Assert.ThrowsAsync<PeerUnavailableException>(() => nodes[0].AskAsync("n1", default, timeout: TimeSpan.FromMilliseconds(50)));
 
         world.Faults.Partition([0, 3]);
         Assert.That(Blocked(world.Faults), Is.EqualTo("01 02 10 13 20 23 31 32"));
@@ -85,7 +85,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
 
         Assert.That((client.IsConnected("node-2"), request.IsCompleted), Is.EqualTo((true, false)));
         world.Faults.Heal();
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => request)!.MayHaveBeenSent, Is.True);
+        Assert.That((await Assert.ThrowsAsync<PeerUnavailableException>(() => request))!.MayHaveBeenSent, Is.True);
     }
 
     [Test]
@@ -136,7 +136,7 @@ public sealed class FaultyTransportTests(TransportKind kind)
 
         world.Faults.Cut(1, 0);
 
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => request)!.MayHaveBeenSent, Is.True);
+        Assert.That((await Assert.ThrowsAsync<PeerUnavailableException>(() => request))!.MayHaveBeenSent, Is.True);
         await PeerWorld.UntilAsync(() => client.GetStatistics("node-2")!.Value.Connects == 2);
         gate.Open();
         await client.AskAsync("node-2", default);

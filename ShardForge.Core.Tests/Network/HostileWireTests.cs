@@ -221,7 +221,7 @@ public sealed class HostileWireTests(TransportKind kind)
         (FrameHeader request, _) = (await peer.ReadAsync())!.Value;
         await peer.WriteAsync(peer.Frame(FrameKind.Reply, [], request.Correlation, code: (ushort)ReplyStatus.Overloaded));
 
-        Assert.That(Assert.ThrowsAsync<OverloadedException>(() => asked)!.IsTransient, Is.True);
+        Assert.That((await Assert.ThrowsAsync<OverloadedException>(() => asked))!.IsTransient, Is.True);
     }
 
     [Test]
@@ -238,7 +238,7 @@ public sealed class HostileWireTests(TransportKind kind)
         await peer.WriteAsync(peer.Frame(FrameKind.Reply, "late"u8, correlation + 100, code: 0));
         await peer.WriteAsync(peer.Frame(FrameKind.Reply, "?"u8, correlation, code: 77));
 
-        PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
+        PeerUnavailableException error = (await Assert.ThrowsAsync<PeerUnavailableException>(() => asked))!;
         Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
         await peer.ExpectGoodbyeAsync(RefusalCode.UnknownFrame, "77");
     }
@@ -257,7 +257,7 @@ public sealed class HostileWireTests(TransportKind kind)
 
         await peer.WriteAsync(peer.Frame(FrameKind.Goodbye, "your frames are damaged"u8, code: (ushort)RefusalCode.Corruption));
 
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!.Message, Does.Contain("your frames are damaged"));
+        Assert.That((await Assert.ThrowsAsync<PeerUnavailableException>(() => asked))!.Message, Does.Contain("your frames are damaged"));
         await PeerWorld.UntilAsync(() => refused.Count == 1);
         Assert.That((refused[0].Error.Code, refused[0].Error.RefusedBy), Is.EqualTo((RefusalCode.Corruption, RefusedBy.Peer)));
     }
@@ -276,7 +276,7 @@ public sealed class HostileWireTests(TransportKind kind)
         Task<byte[]> asked = node.AskAsync("raw", new byte[64 * 1024 * 1024], cancellationToken: cancelled.Token);
         await peer.ReadAsync();
         await cancelled.CancelAsync();
-        Assert.CatchAsync<OperationCanceledException>(() => asked);
+        await Assert.CatchAsync<OperationCanceledException>(() => asked);
 
         (FrameHeader Header, byte[] Payload)? frame;
         do
@@ -306,8 +306,8 @@ public sealed class HostileWireTests(TransportKind kind)
         await peer.ReadAsync();
         await peer.DisposeAsync();
 
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => small)!.MayHaveBeenSent, Is.True);
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => large)!.MayHaveBeenSent, Is.False);
+        Assert.That((await Assert.ThrowsAsync<PeerUnavailableException>(() => small))!.MayHaveBeenSent, Is.True);
+        Assert.That((await Assert.ThrowsAsync<PeerUnavailableException>(() => large))!.MayHaveBeenSent, Is.False);
     }
 
     [Test]
@@ -321,13 +321,13 @@ public sealed class HostileWireTests(TransportKind kind)
 
         // The peer does not read, so the transport's buffers fill and then the queue does.
         Task<byte[]> large = node.AskAsync("raw", new byte[64 * 1024 * 1024]);
-        OverloadedException error = Assert.ThrowsAsync<OverloadedException>(() => node.AskAsync("raw", new byte[1_000]))!;
+        OverloadedException error = (await Assert.ThrowsAsync<OverloadedException>(() => node.AskAsync("raw", new byte[1_000])))!;
 
         Assert.That(error.Message, Does.Contain("PeerQueueBytesMax").And.Contain("not sent"));
         Assert.That(node.TrySend("raw", PeerService.Shard, PeerBuffer.Copy(new byte[10]), PeerPriority.Raft), Is.False);
         Assert.That(large.IsCompleted, Is.False);
         node.Kill();
-        Assert.ThrowsAsync<PeerUnavailableException>(() => large);
+        await Assert.ThrowsAsync<PeerUnavailableException>(() => large);
     }
 
     [Test]

@@ -22,7 +22,7 @@ public sealed class PeerLivenessTests
         Task<byte[]> asked = client.AskAsync("node-2", default);
         await AdvanceUntilAsync(time, () => asked.IsCompleted);
 
-        PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
+        PeerUnavailableException error = (await Assert.ThrowsAsync<PeerUnavailableException>(() => asked))!;
         Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
         Assert.That(error.Message, Does.Contain("1,000 ms"));
         await PeerWorld.UntilAsync(() => !client.IsConnected("node-2"));
@@ -73,11 +73,11 @@ public sealed class PeerLivenessTests
         time.Advance(TimeSpan.FromMilliseconds(299));
         Assert.That((early.IsCompleted, late.IsCompleted), Is.EqualTo((false, false)));
         time.Advance(TimeSpan.FromMilliseconds(2));
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => early)!.Failure, Is.EqualTo(PeerFailure.TimedOut));
+        Assert.That((await Assert.ThrowsAsync<PeerUnavailableException>(() => early))!.Failure, Is.EqualTo(PeerFailure.TimedOut));
         time.Advance(TimeSpan.FromMilliseconds(398));
         Assert.That(late.IsCompleted, Is.False);
         time.Advance(TimeSpan.FromMilliseconds(2));
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => late)!.Failure, Is.EqualTo(PeerFailure.TimedOut));
+        Assert.That((await Assert.ThrowsAsync<PeerUnavailableException>(() => late))!.Failure, Is.EqualTo(PeerFailure.TimedOut));
     }
 
     [Test]
@@ -92,7 +92,7 @@ public sealed class PeerLivenessTests
         Task<byte[]> asked = client.AskAsync("node-2", default, timeout: TimeSpan.FromMilliseconds(300));
         await AdvanceUntilAsync(time, () => asked.IsCompleted);
 
-        PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
+        PeerUnavailableException error = (await Assert.ThrowsAsync<PeerUnavailableException>(() => asked))!;
         Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.TimedOut, false)));
     }
 
@@ -108,7 +108,7 @@ public sealed class PeerLivenessTests
         Task<HandshakeHello> probe = client.ProbeAsync(server.ListenEndPoint!, PeerWorld.Patience).AsTask();
         await AdvanceUntilAsync(time, () => probe.IsCompleted);
 
-        Assert.That(Assert.ThrowsAsync<PeerUnavailableException>(() => probe)!.Message, Does.Contain("500 ms"));
+        Assert.That((await Assert.ThrowsAsync<PeerUnavailableException>(() => probe))!.Message, Does.Contain("500 ms"));
     }
 
     [Test]

@@ -154,13 +154,13 @@ public sealed class PeerNetworkTests(TransportKind kind)
             throw new InvalidOperationException("later");
         }));
 
-        PeerUnavailableException atOnce = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default))!;
-        PeerUnavailableException later = Assert.ThrowsAsync<PeerUnavailableException>(
+        PeerUnavailableException atOnce = (await Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default)))!;
+        PeerUnavailableException later = (await Assert.ThrowsAsync<PeerUnavailableException>(
             async () =>
-                await client.SendAsync("node-2", PeerService.Metadata, PeerBuffer.Copy([]), PeerPriority.Request, PeerWorld.Patience))!;
-        PeerUnavailableException none = Assert.ThrowsAsync<PeerUnavailableException>(
+                await client.SendAsync("node-2", PeerService.Metadata, PeerBuffer.Copy([]), PeerPriority.Request, PeerWorld.Patience)))!;
+        PeerUnavailableException none = (await Assert.ThrowsAsync<PeerUnavailableException>(
             async () =>
-                await client.SendAsync("node-2", PeerService.Snapshot, PeerBuffer.Copy([]), PeerPriority.Request, PeerWorld.Patience))!;
+                await client.SendAsync("node-2", PeerService.Snapshot, PeerBuffer.Copy([]), PeerPriority.Request, PeerWorld.Patience)))!;
 
         Assert.That((atOnce.Failure, atOnce.MayHaveBeenSent, atOnce.IsTransient), Is.EqualTo((PeerFailure.HandlerFailed, true, false)));
         Assert.That(atOnce.Message, Does.Contain("at once"));
@@ -180,9 +180,9 @@ public sealed class PeerNetworkTests(TransportKind kind)
         client.SetAddress("node-2", address);
 
         // The first request waits for the connection attempt in progress, and the next fails immediately.
-        PeerUnavailableException waited = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default))!;
-        PeerUnavailableException atOnce = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default))!;
-        PeerUnavailableException unknown = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-9", default))!;
+        PeerUnavailableException waited = (await Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default)))!;
+        PeerUnavailableException atOnce = (await Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default)))!;
+        PeerUnavailableException unknown = (await Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-9", default)))!;
 
         Assert.That((waited.Failure, waited.MayHaveBeenSent), Is.EqualTo((PeerFailure.NotConnected, false)));
         Assert.That((atOnce.Failure, atOnce.MayHaveBeenSent), Is.EqualTo((PeerFailure.NotConnected, false)));
@@ -201,7 +201,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
 
         server.Kill();
 
-        PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
+        PeerUnavailableException error = (await Assert.ThrowsAsync<PeerUnavailableException>(() => asked))!;
         Assert.That((error.Failure, error.MayHaveBeenSent, error.IsTransient), Is.EqualTo((PeerFailure.LinkLost, true, false)));
         await PeerWorld.UntilAsync(() => !client.IsConnected("node-2"));
     }
@@ -286,8 +286,8 @@ public sealed class PeerNetworkTests(TransportKind kind)
         Gate gate = new();
         (PeerNetwork client, _) = await world.PairAsync(gate);
 
-        PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(
-            () => client.AskAsync("node-2", default, timeout: TimeSpan.FromMilliseconds(50)))!;
+        PeerUnavailableException error = (await Assert.ThrowsAsync<PeerUnavailableException>(
+            () => client.AskAsync("node-2", default, timeout: TimeSpan.FromMilliseconds(50))))!;
 
         Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.TimedOut, true)));
         Assert.That(client.GetStatistics("node-2")!.Value.RequestsPending, Is.Zero);
@@ -306,9 +306,9 @@ public sealed class PeerNetworkTests(TransportKind kind)
 
         await cancelled.CancelAsync();
 
-        OperationCanceledException error = Assert.CatchAsync<OperationCanceledException>(() => asked)!;
+        OperationCanceledException error = (await Assert.CatchAsync<OperationCanceledException>(() => asked))!;
         Assert.That(error.CancellationToken, Is.EqualTo(cancelled.Token));
-        Assert.CatchAsync<OperationCanceledException>(() => client.AskAsync("node-2", default, cancellationToken: cancelled.Token));
+        await Assert.CatchAsync<OperationCanceledException>(() => client.AskAsync("node-2", default, cancellationToken: cancelled.Token));
         gate.Open();
         Assert.That(gate.Waiting, Is.EqualTo(1));
     }
@@ -321,7 +321,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
         (PeerNetwork client, _) = await world.PairAsync(gate, options => options with { Limits = new Limits { PeerRequestsMax = 4 } });
         Task<byte[]>[] asked = [.. Enumerable.Range(0, 4).Select(_ => client.AskAsync("node-2", default))];
 
-        OverloadedException error = Assert.ThrowsAsync<OverloadedException>(() => client.AskAsync("node-2", default))!;
+        OverloadedException error = (await Assert.ThrowsAsync<OverloadedException>(() => client.AskAsync("node-2", default)))!;
 
         Assert.That(error.Message, Does.Contain("PeerRequestsMax"));
         gate.Open();
@@ -336,10 +336,11 @@ public sealed class PeerNetworkTests(TransportKind kind)
         (PeerNetwork client, PeerNetwork server) = await world.PairAsync(with: options => options with { MessageBytesMax = 100_000 });
         server.Register(PeerService.Metadata, new Handler((_, _) => new(PeerReply.Copy(new byte[100_001]))));
 
-        LimitExceededException error = Assert.ThrowsAsync<LimitExceededException>(() => client.AskAsync("node-2", new byte[100_001]))!;
-        PeerUnavailableException reply = Assert.ThrowsAsync<PeerUnavailableException>(
+        LimitExceededException error =
+            (await Assert.ThrowsAsync<LimitExceededException>(() => client.AskAsync("node-2", new byte[100_001])))!;
+        PeerUnavailableException reply = (await Assert.ThrowsAsync<PeerUnavailableException>(
             async () =>
-                await client.SendAsync("node-2", PeerService.Metadata, PeerBuffer.Copy([]), PeerPriority.Request, PeerWorld.Patience))!;
+                await client.SendAsync("node-2", PeerService.Metadata, PeerBuffer.Copy([]), PeerPriority.Request, PeerWorld.Patience)))!;
 
         Assert.That((error.Maximum, error.Actual), Is.EqualTo((100_000L, 100_001L)));
         Assert.That(reply.Failure, Is.EqualTo(PeerFailure.HandlerFailed));
@@ -361,9 +362,9 @@ public sealed class PeerNetworkTests(TransportKind kind)
         await server.DisposeAsync();
         await server.DisposeAsync();
 
-        PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
+        PeerUnavailableException error = (await Assert.ThrowsAsync<PeerUnavailableException>(() => asked))!;
         Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
-        PeerUnavailableException stopped = Assert.ThrowsAsync<PeerUnavailableException>(() => server.AskAsync("node-1", default))!;
+        PeerUnavailableException stopped = (await Assert.ThrowsAsync<PeerUnavailableException>(() => server.AskAsync("node-1", default)))!;
         Assert.That((stopped.Failure, stopped.MayHaveBeenSent), Is.EqualTo((PeerFailure.Stopped, false)));
         world.Add("node-2", with: options => options with { ListenEndPoint = address });
         await PeerWorld.UntilAsync(() => client.IsConnected("node-2"));
@@ -403,8 +404,8 @@ public sealed class PeerNetworkTests(TransportKind kind)
             Is.EqualTo(PeerWorld.Hello("node-2") with { Purpose = HandshakePurpose.Probe }));
         EndPoint free = second.ListenEndPoint!;
         await second.DisposeAsync();
-        PeerUnavailableException nobody = Assert.ThrowsAsync<PeerUnavailableException>(
-            async () => await first.ProbeAsync(free, PeerWorld.Patience))!;
+        PeerUnavailableException nobody = (await Assert.ThrowsAsync<PeerUnavailableException>(
+            async () => await first.ProbeAsync(free, PeerWorld.Patience)))!;
         Assert.That((nobody.Failure, nobody.MayHaveBeenSent), Is.EqualTo((PeerFailure.NotConnected, false)));
     }
 
@@ -440,9 +441,9 @@ public sealed class PeerNetworkTests(TransportKind kind)
 
         client.SetAddress("node-2", server.ListenEndPoint!);
         await PeerWorld.UntilAsync(() => atClient.Count > 0 && atServer.Count > 0);
-        PeerUnavailableException sent = Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default))!;
-        PeerUnavailableException probed = Assert.ThrowsAsync<PeerUnavailableException>(
-            async () => await client.ProbeAsync(server.ListenEndPoint!, PeerWorld.Patience))!;
+        PeerUnavailableException sent = (await Assert.ThrowsAsync<PeerUnavailableException>(() => client.AskAsync("node-2", default)))!;
+        PeerUnavailableException probed = (await Assert.ThrowsAsync<PeerUnavailableException>(
+            async () => await client.ProbeAsync(server.ListenEndPoint!, PeerWorld.Patience)))!;
 
         Assert.That(
             (atClient[0].NodeId, atClient[0].Error.Code, atClient[0].Error.RefusedBy),
@@ -487,10 +488,10 @@ public sealed class PeerNetworkTests(TransportKind kind)
         PeerNetwork older = world.Add("node-1"), newer = world.Add(
             "node-2", with: options => options with { Protocol = new ProtocolRange(7, 9) });
 
-        PeerUnavailableException up = Assert.ThrowsAsync<PeerUnavailableException>(
-            async () => await older.ProbeAsync(newer.ListenEndPoint!, PeerWorld.Patience))!;
-        PeerUnavailableException down = Assert.ThrowsAsync<PeerUnavailableException>(
-            async () => await newer.ProbeAsync(older.ListenEndPoint!, PeerWorld.Patience))!;
+        PeerUnavailableException up = (await Assert.ThrowsAsync<PeerUnavailableException>(
+            async () => await older.ProbeAsync(newer.ListenEndPoint!, PeerWorld.Patience)))!;
+        PeerUnavailableException down = (await Assert.ThrowsAsync<PeerUnavailableException>(
+            async () => await newer.ProbeAsync(older.ListenEndPoint!, PeerWorld.Patience)))!;
 
         PeerRefusedException byNewer = (PeerRefusedException)up.InnerException!, byOlder = (PeerRefusedException)down.InnerException!;
         Assert.That((byNewer.Code, byNewer.RefusedBy), Is.EqualTo((RefusalCode.ProtocolVersion, RefusedBy.Peer)));
@@ -526,7 +527,7 @@ public sealed class PeerNetworkTests(TransportKind kind)
 
         client.Remove("node-2");
 
-        PeerUnavailableException error = Assert.ThrowsAsync<PeerUnavailableException>(() => asked)!;
+        PeerUnavailableException error = (await Assert.ThrowsAsync<PeerUnavailableException>(() => asked))!;
         Assert.That((error.Failure, error.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
         Assert.That(client.IsConnected("node-2"), Is.False);
         Assert.That(client.GetStatistics("node-2"), Is.Null);

@@ -80,9 +80,9 @@ internal sealed class ResponseLinkTests(TransportKind kind)
 
         // The response may have been sent on the closed connection, so the request counts as possibly handled.
         await answering.DisposeAsync();
-        PeerUnavailableException lost = Assert.ThrowsAsync<PeerUnavailableException>(() => call)!;
+        PeerUnavailableException lost = (await Assert.ThrowsAsync<PeerUnavailableException>(() => call))!;
         Assert.That((lost.Failure, lost.MayHaveBeenSent), Is.EqualTo((PeerFailure.LinkLost, true)));
-        Assert.ThrowsAsync<PeerUnavailableException>(() => before);
+        await Assert.ThrowsAsync<PeerUnavailableException>(() => before);
 
         // The link itself stays.
         Task<byte[]> after = node.AskAsync("raw", "c"u8.ToArray());

@@ -63,7 +63,7 @@ internal sealed class TlsTests
         {
             TaskCompletionSource<PeerRefusal> heard = new(TaskCreationOptions.RunContinuationsAsynchronously);
             to.PeerRefused += refusal => heard.TrySetResult(refusal);
-            PeerUnavailableException? error = Assert.ThrowsAsync<PeerUnavailableException>(
+            PeerUnavailableException? error = await Assert.ThrowsAsync<PeerUnavailableException>(
                 async () => await from.ProbeAsync(to.ListenEndPoint!, TimeSpan.FromSeconds(5)));
             Assert.That((error!.InnerException as PeerRefusedException)?.Code, Is.EqualTo(RefusalCode.NotTrusted), error.Message);
             Assert.That(error.Message, Does.Contain("PeerTls"));

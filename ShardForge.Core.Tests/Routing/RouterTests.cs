@@ -50,7 +50,7 @@ public sealed class RouterTests
     }
 
     [Test]
-    public void R22_A_negative_response_after_an_attempt_in_doubt_is_an_unknown_outcome(
+    public async Task R22_A_negative_response_after_an_attempt_in_doubt_is_an_unknown_outcome(
         [Values((int)ShardStatus.ConditionFailed, (int)ShardStatus.Conflict, (int)ShardStatus.TooOld)] int status)
     {
         FakeCluster cluster = new();
@@ -59,7 +59,7 @@ public sealed class RouterTests
             ? throw new ShardLinkException("link lost", mayHaveLeft: true)
             : new ShardResponse { Status = (ShardStatus)status };
 
-        Assert.ThrowsAsync<OutcomeUnknownException>(cluster.PutAsync);
+        await Assert.ThrowsAsync<OutcomeUnknownException>(cluster.PutAsync);
     }
 
     [Test]
@@ -86,17 +86,17 @@ public sealed class RouterTests
     }
 
     [Test]
-    public void A_write_that_no_replica_accepted_fails_as_unavailable_at_the_deadline()
+    public async Task A_write_that_no_replica_accepted_fails_as_unavailable_at_the_deadline()
     {
         FakeCluster cluster = new() { Limit = TimeSpan.FromMilliseconds(50), OnSend = static (_, _) => FakeCluster.NotLeader(null) };
 
-        ShardUnavailableException? error = Assert.ThrowsAsync<ShardUnavailableException>(cluster.PutAsync);
+        ShardUnavailableException? error = await Assert.ThrowsAsync<ShardUnavailableException>(cluster.PutAsync);
 
         Assert.That(error!.IsTransient, Is.True);
     }
 
     [Test]
-    public void A_write_that_may_have_been_sent_has_an_unknown_outcome_at_the_deadline()
+    public async Task A_write_that_may_have_been_sent_has_an_unknown_outcome_at_the_deadline()
     {
         FakeTimeProvider time = new();
         FakeCluster cluster = new() { Time = time };
@@ -106,13 +106,13 @@ public sealed class RouterTests
             throw new ShardLinkException("no answer", mayHaveLeft: true);
         };
 
-        OutcomeUnknownException? error = Assert.ThrowsAsync<OutcomeUnknownException>(cluster.PutAsync);
+        OutcomeUnknownException? error = await Assert.ThrowsAsync<OutcomeUnknownException>(cluster.PutAsync);
 
         Assert.That(error!.IsTransient, Is.False);
     }
 
     [Test]
-    public void An_unanswered_read_fails_as_unavailable_at_the_deadline()
+    public async Task An_unanswered_read_fails_as_unavailable_at_the_deadline()
     {
         FakeCluster cluster = new()
         {
@@ -120,11 +120,11 @@ public sealed class RouterTests
             OnSend = static (_, _) => throw new ShardLinkException("no answer", mayHaveLeft: true),
         };
 
-        Assert.ThrowsAsync<ShardUnavailableException>(cluster.GetAsync);
+        await Assert.ThrowsAsync<ShardUnavailableException>(cluster.GetAsync);
     }
 
     [Test]
-    public void Cancellation_by_the_caller_throws_its_own_error()
+    public async Task Cancellation_by_the_caller_throws_its_own_error()
     {
         using CancellationTokenSource source = new();
         FakeCluster cluster = new() { Token = source.Token };
@@ -134,17 +134,17 @@ public sealed class RouterTests
             return FakeCluster.NotLeader(null);
         };
 
-        OperationCanceledException? error = Assert.ThrowsAsync<OperationCanceledException>(cluster.PutAsync);
+        OperationCanceledException? error = await Assert.ThrowsAsync<OperationCanceledException>(cluster.PutAsync);
 
         Assert.That(error!.CancellationToken, Is.EqualTo(source.Token));
     }
 
     [Test]
-    public void A_conflict_is_an_error_that_says_nothing_was_written()
+    public async Task A_conflict_is_an_error_that_says_nothing_was_written()
     {
         FakeCluster cluster = new() { OnSend = static (_, _) => new ShardResponse { Status = ShardStatus.Conflict } };
 
-        TransactionConflictException? error = Assert.ThrowsAsync<TransactionConflictException>(cluster.PutAsync);
+        TransactionConflictException? error = await Assert.ThrowsAsync<TransactionConflictException>(cluster.PutAsync);
 
         Assert.That(error!.Message, Does.Contain("Nothing was written"));
     }

@@ -28,7 +28,7 @@ internal sealed class StorageWriterTests
         Task first = WriteAsync(writer, 1), second = WriteAsync(writer, 2), third = WriteAsync(writer, 3);
         hold.Set();
         await Task.WhenAll(held, first, third);
-        Assert.ThrowsAsync<TransactionConflictException>(() => second);
+        await Assert.ThrowsAsync<TransactionConflictException>(() => second);
     }
 
     [Test]
@@ -36,7 +36,7 @@ internal sealed class StorageWriterTests
     {
         Committer committer = new() { Failure = new ShardForgeException("full", isTransient: true) };
         await using StorageWriter writer = new("w", committer);
-        Assert.That(Assert.ThrowsAsync<ShardForgeException>(() => WriteAsync(writer, 1))!.IsTransient, Is.True);
+        Assert.That((await Assert.ThrowsAsync<ShardForgeException>(() => WriteAsync(writer, 1)))!.IsTransient, Is.True);
         committer.Failure = null;
         await WriteAsync(writer, 2);
         Assert.That(writer.Failure, Is.Null);
@@ -47,9 +47,9 @@ internal sealed class StorageWriterTests
     {
         Committer committer = new() { Failure = new IOException("the disk said no") };
         await using StorageWriter writer = new("w", committer);
-        Assert.ThrowsAsync<OutcomeUnknownException>(() => WriteAsync(writer, 1));
+        await Assert.ThrowsAsync<OutcomeUnknownException>(() => WriteAsync(writer, 1));
         committer.Failure = null;
-        ShardForgeException? later = Assert.ThrowsAsync<ShardForgeException>(() => WriteAsync(writer, 2));
+        ShardForgeException? later = await Assert.ThrowsAsync<ShardForgeException>(() => WriteAsync(writer, 2));
         Assert.That(later!.Message, Does.Contain("the disk said no"));
         Assert.That(committer.Groups, Is.Empty);
         await writer.RunAsync(static () => { }, CancellationToken.None);
@@ -72,7 +72,7 @@ internal sealed class StorageWriterTests
         for (int number = 0; number < 3; number++)
             large.Put([(byte)number], value);
         Task first = writer.WriteAsync(large, StorageDurability.Buffered, null, CancellationToken.None).AsTask();
-        Assert.ThrowsAsync<OverloadedException>(
+        await Assert.ThrowsAsync<OverloadedException>(
             () => writer.WriteAsync(large, StorageDurability.Buffered, null, CancellationToken.None).AsTask());
         hold.Set();
         await Task.WhenAll(held, first);
@@ -90,7 +90,7 @@ internal sealed class StorageWriterTests
         batch.Put([7], []);
         Task write = writer.WriteAsync(batch, StorageDurability.Buffered, null, stop.Token).AsTask();
         await stop.CancelAsync();
-        Assert.CatchAsync<OperationCanceledException>(() => write);
+        await Assert.CatchAsync<OperationCanceledException>(() => write);
         batch.Clear();
         batch.Put([8], []);
         hold.Set();
@@ -108,7 +108,7 @@ internal sealed class StorageWriterTests
         await writer.DisposeAsync();
         await writer.DisposeAsync();
         await write;
-        Assert.ThrowsAsync<ObjectDisposedException>(() => WriteAsync(writer, 2));
+        await Assert.ThrowsAsync<ObjectDisposedException>(() => WriteAsync(writer, 2));
         Assert.That(committer.Groups, Has.Count.EqualTo(1));
     }
 

@@ -33,7 +33,7 @@ public sealed class TextTests
             () => Task.FromResult(batch.Delete(s_cut)),
         ];
         foreach (Func<Task> call in calls)
-            Assert.That(Assert.ThrowsAsync<ArgumentException>(call)!.Message, Does.Contain("U+D83D").And.Contain("index 5"));
+            Assert.That((await Assert.ThrowsAsync<ArgumentException>(call))!.Message, Does.Contain("U+D83D").And.Contain("index 5"));
         Assert.That(batch.Count, Is.Zero);
         Assert.That(await ScanAsync(node, KeyRange.All), Is.Empty);
     }

@@ -217,14 +217,14 @@ internal sealed class CaughtAnomalyTests
         if (keepsTheRule)
         {
             await first;
-            Assert.ThrowsAsync<TransactionConflictException>(async () => await second);
+            await Assert.ThrowsAsync<TransactionConflictException>(async () => await second);
             Assert.That(await world.GetAsync(world.Context, y), Is.EqualTo("older"));
         }
         else
         {
             // The transaction that times out first may unblock the other at the last moment.
             await Task.WhenAll((Task)first, second).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            Assert.CatchAsync<ShardForgeException>(async () => await (first.IsFaulted ? first : second));
+            await Assert.CatchAsync<ShardForgeException>(async () => await (first.IsFaulted ? first : second));
         }
     }
 

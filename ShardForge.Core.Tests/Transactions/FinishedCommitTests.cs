@@ -53,7 +53,7 @@ internal sealed class FinishedCommitTests
         world.OnRequest = request => request.Request is WriteRequest { Step: WriteStep.Resolve } ? resolutions.Task : Task.CompletedTask;
         await world.Commit(world.Oracle.Take(), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(s_limit, CancellationToken.None);
         reader.Put(world.Key(1, 1), Bytes("c"));
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await reader.CommitAsync(CancellationToken.None));
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await reader.CommitAsync(CancellationToken.None));
         resolutions.SetResult();
         await UntilAsync(() => world.Locks(1).Count + world.Locks(2).Count == 0, "all locks end");
     }

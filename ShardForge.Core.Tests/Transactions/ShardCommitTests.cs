@@ -207,7 +207,7 @@ internal sealed class ShardCommitTests
         await ExpireAsync(world, read);
         Assert.That(await read, Is.Null);
         late.SetResult();
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await commit);
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await commit);
         Assert.That(await world.GetAsync(other, world.Key(2)), Is.Null);
         await UntilAsync(() => world.Locks(1).Count + world.Locks(2).Count == 0, "nothing is left");
     }
@@ -233,7 +233,7 @@ internal sealed class ShardCommitTests
             keepsTheRule ? "rolled back" : "the anomaly: committed although its read had changed");
         validation.SetResult();
         if (keepsTheRule)
-            Assert.ThrowsAsync<TransactionConflictException>(async () => await commit);
+            await Assert.ThrowsAsync<TransactionConflictException>(async () => await commit);
         else
             await commit.ContinueWith(
                 static ended => _ = ended.Exception, CancellationToken.None, TaskContinuationOptions.ExecuteSynchronously,
@@ -249,7 +249,7 @@ internal sealed class ShardCommitTests
         CommitSpec spec = world.Spec(new(100), (world.Key(1), "a"), (world.Key(2), "b")) with { ReadKeys = [world.Key(1, 5)] };
         Task<Timestamp> commit = new ShardCommit(world.Context, spec).RunAsync(s_limit, CancellationToken.None).AsTask();
         if (keepsTheRule)
-            Assert.ThrowsAsync<TransactionConflictException>(async () => await commit);
+            await Assert.ThrowsAsync<TransactionConflictException>(async () => await commit);
         else
             Assert.That((await commit).IsZero, Is.False, "the anomaly: write skew is possible");
     }
@@ -263,7 +263,7 @@ internal sealed class ShardCommitTests
         world.OnRequest = static request => request is { Shard.Value: 2, Request: WriteRequest { Step: WriteStep.Prewrite } }
             ? throw new InvalidOperationException("unforeseen")
             : Task.CompletedTask;
-        Assert.ThrowsAsync<InvalidOperationException>(
+        await Assert.ThrowsAsync<InvalidOperationException>(
             async () => await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(s_limit, CancellationToken.None));
         Assert.That(world.Context.Open.Since(long.MaxValue), Is.Empty);
         await UntilAsync(() => world.Locks(1).Count == 0, "its lock is taken away");
@@ -282,7 +282,7 @@ internal sealed class ShardCommitTests
         held = first.Id;
         Task<Timestamp> older = new ShardCommit(world.Context, first).RunAsync(s_limit, CancellationToken.None).AsTask();
         await UntilAsync(() => world.Locks(1).Count == 1, "the older one holds a key");
-        Assert.ThrowsAsync<TransactionConflictException>(async () =>
+        await Assert.ThrowsAsync<TransactionConflictException>(async () =>
             await world.Commit(world.Oracle.Take(), (world.Key(1), "younger"), (world.Key(2, 1), "younger"))
             .RunAsync(s_limit, CancellationToken.None));
 
@@ -311,7 +311,7 @@ internal sealed class ShardCommitTests
                 throw new ShardLinkException("the answer is lost", mayHaveLeft: true);
             }
         };
-        ShardForgeException? error = Assert.CatchAsync<ShardForgeException>(async () =>
+        ShardForgeException? error = await Assert.CatchAsync<ShardForgeException>(async () =>
             await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(
                 TwoShards.ShortLimit, CancellationToken.None));
         world.OnRequest = null;
@@ -328,7 +328,7 @@ internal sealed class ShardCommitTests
         world.OnRequest = static request => request.Request is WriteRequest { Step: WriteStep.Prewrite, IsRetry: false }
             ? throw new ShardLinkException("the request is lost", mayHaveLeft: true) : Task.CompletedTask;
 
-        Assert.ThrowsAsync<TransactionConflictException>(async () =>
+        await Assert.ThrowsAsync<TransactionConflictException>(async () =>
             await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(s_limit, CancellationToken.None));
         Assert.That(await world.GetAsync(world.Context, world.Key(1)), Is.Null);
         Assert.That(await world.GetAsync(world.Context, world.Key(2)), Is.EqualTo("changed"));
@@ -347,7 +347,7 @@ internal sealed class ShardCommitTests
                 is { Shard.Value: 2, Request: WriteRequest { Step: WriteStep.Prewrite } } or { Request: WriteRequest { Step: WriteStep.Decide } })
                 throw new ShardLinkException("the answer is lost", mayHaveLeft: true);
         };
-        OutcomeUnknownException? unknown = Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
+        OutcomeUnknownException? unknown = await Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
             await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(
                 TwoShards.ShortLimit, CancellationToken.None));
         world.OnRequest = null;
@@ -370,7 +370,7 @@ internal sealed class ShardCommitTests
             await caller.CancelAsync();
             throw new ShardLinkException("the answer is lost", mayHaveLeft: true);
         };
-        Assert.CatchAsync<OperationCanceledException>(async () =>
+        await Assert.CatchAsync<OperationCanceledException>(async () =>
             await world.Commit(new(100), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(s_limit, caller.Token));
     }
 
@@ -381,7 +381,7 @@ internal sealed class ShardCommitTests
         world.OnRequest = static request => request.Request is WriteRequest { Step: WriteStep.Prewrite }
             ? throw new TransactionConflictException("Somebody is in the way.")
             : Task.CompletedTask;
-        Assert.ThrowsAsync<ShardUnavailableException>(async () =>
+        await Assert.ThrowsAsync<ShardUnavailableException>(async () =>
             await BatchCommit.RunAsync(
                 world.Context, [new(world.Key(1), new byte[1]), new(world.Key(2), new byte[1])], TwoShards.ShortLimit,
                 CancellationToken.None));
@@ -397,7 +397,7 @@ internal sealed class ShardCommitTests
         world.OnRequest = static _ => throw new ShardLinkException("no answer comes", mayHaveLeft: true);
         TimeSpan limit = TimeSpan.FromSeconds(1);
         ShardCommit commit = new(context, world.Spec(new(100), (world.Key(1), "a"), (world.Key(2), "b")));
-        Assert.ThrowsAsync<OutcomeUnknownException>(async () => await commit.RunAsync(limit, CancellationToken.None));
+        await Assert.ThrowsAsync<OutcomeUnknownException>(async () => await commit.RunAsync(limit, CancellationToken.None));
         Assert.That(limits, Has.Count.EqualTo(3), "the map, the prewrites, the question");
         // A timer may end the prewrites one tick early, and the status request then gets that tick.
         Assert.That(limits[1] + limits[2], Is.LessThanOrEqualTo(limit + TimeSpan.FromMilliseconds(20)));

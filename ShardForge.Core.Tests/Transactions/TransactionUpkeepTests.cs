@@ -36,7 +36,7 @@ internal sealed class TransactionUpkeepTests
                 Task.FromException(new ShardLinkException("it is dead", mayHaveLeft: false)),
             _ => Task.CompletedTask,
         };
-        Assert.CatchAsync<ShardForgeException>(
+        await Assert.CatchAsync<ShardForgeException>(
             async () => await new ShardCommit(dead, left).RunAsync(TwoShards.ShortLimit, CancellationToken.None));
         await UntilAsync(() => world.Locks(1).Count == 1, "its lock is there");
         world.OnRequest = request =>
@@ -251,7 +251,7 @@ internal sealed class TransactionUpkeepTests
         await world.GetAsync(world.Context, world.Key(1));
         await world.Shards[0].Leader.RaiseHistoryLimitAsync(At(TimeSpan.FromMinutes(20)), CancellationToken.None);
         await world.Shards[0].Leader.CollectVersionsAsync(1_000, CancellationToken.None);
-        Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
+        await Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
             await world.Context.Resolver.FindOutcomeAsync(write, CancellationToken.None));
     }
 
@@ -264,7 +264,7 @@ internal sealed class TransactionUpkeepTests
         world.OnRequest = static request => request.Request is WriteRequest { Step: WriteStep.Prewrite or WriteStep.Decide }
             ? Task.FromException(new ShardLinkException("it is cut off", mayHaveLeft: true))
             : Task.CompletedTask;
-        OutcomeUnknownException? unknown = Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
+        OutcomeUnknownException? unknown = await Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
             await world.Commit(world.Oracle.Take(), (world.Key(1), "a"), (world.Key(2), "b")).RunAsync(
                 TwoShards.ShortLimit, CancellationToken.None));
         world.OnRequest = static request => request.Request is WriteRequest
@@ -274,7 +274,7 @@ internal sealed class TransactionUpkeepTests
         world.OnRequest = null;
         world.Oracle.AdvanceTo(At(TimeSpan.FromMinutes(30)));
         await world.GetAsync(world.Context, world.Key(1));
-        OutcomeUnknownException? forgotten = Assert.ThrowsAsync<OutcomeUnknownException>(async () => await unknown!.ResolveAsync());
+        OutcomeUnknownException? forgotten = await Assert.ThrowsAsync<OutcomeUnknownException>(async () => await unknown!.ResolveAsync());
         Assert.That(forgotten!.IsForgotten);
     }
 
@@ -334,7 +334,7 @@ internal sealed class TransactionUpkeepTests
         await AdvanceUntilAsync(world, () => read.IsCompleted, "the owner's silence is noticed");
         Assert.That(await read, Is.Null);
         late.SetResult();
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await commit);
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await commit);
         await UntilAsync(() => world.Locks(1).Count + world.Locks(2).Count == 0, "nothing is left");
     }
 

@@ -64,7 +64,7 @@ internal sealed class UnknownOutcomeTests
             world.Oracle.Holds = true;
             throw new ShardLinkException("the answer is lost", mayHaveLeft: true);
         };
-        OutcomeUnknownException? unknown = Assert.ThrowsAsync<OutcomeUnknownException>(
+        OutcomeUnknownException? unknown = await Assert.ThrowsAsync<OutcomeUnknownException>(
             () => CommitAsync(world, isBatch: true, TimeSpan.FromSeconds(1)));
         world.OnRequest = null;
         world.Oracle.Holds = false;
@@ -93,9 +93,9 @@ internal sealed class UnknownOutcomeTests
         };
         if (keepsTheRule)
         {
-            OutcomeUnknownException? unknown = Assert.ThrowsAsync<OutcomeUnknownException>(
+            OutcomeUnknownException? unknown = await Assert.ThrowsAsync<OutcomeUnknownException>(
                 () => CommitAsync(world, isBatch: true, s_limit));
-            Assert.ThrowsAsync<OutcomeUnknownException>(async () => await unknown!.ResolveAsync());
+            await Assert.ThrowsAsync<OutcomeUnknownException>(async () => await unknown!.ResolveAsync());
             Assert.That((await world.GetAsync(s_stays), await world.GetAsync(s_moves)), Is.EqualTo(("another's", "another's")));
         }
         else
@@ -117,7 +117,7 @@ internal sealed class UnknownOutcomeTests
         await WriteByAnotherAsync(world, s_moves);
         await world.CollectAsync(s_parent);
         if (keepsTheRule)
-            Assert.ThrowsAsync<OutcomeUnknownException>(
+            await Assert.ThrowsAsync<OutcomeUnknownException>(
                 async () => await world.Context.Resolver.FindOutcomeAsync(write, CancellationToken.None));
         else
             Assert.That(await world.Context.Resolver.FindOutcomeAsync(write, CancellationToken.None), Is.False,
@@ -225,7 +225,8 @@ internal sealed class UnknownOutcomeTests
             throw new ShardLinkException("the answer is lost", mayHaveLeft: true);
         };
         using Deadline deadline = world.Context.StartBackground();
-        Assert.ThrowsAsync<OutcomeUnknownException>(async () => await world.Context.Router.WriteAsync(write, SingleShard.Find, deadline));
+        await Assert.ThrowsAsync<OutcomeUnknownException>(async () =>
+            await world.Context.Router.WriteAsync(write, SingleShard.Find, deadline));
         Assert.That(attemptCount, Is.EqualTo(2), "the answer to the second one says it");
         Assert.That(BinaryPrimitives.ReadInt64LittleEndian(Bytes((await world.GetAsync(s_moves))!)), Is.EqualTo(1), "added once");
     }
@@ -247,7 +248,7 @@ internal sealed class UnknownOutcomeTests
         };
         CommitSpec spec = world.Spec(new(100), (world.Key(1), "a"), (world.Key(2), "b")) with { Id = new(9, 2) };
         ShardCommit commit = new(world.Context, spec);
-        Assert.ThrowsAsync<ShardUnavailableException>(
+        await Assert.ThrowsAsync<ShardUnavailableException>(
             async () => await commit.RunAsync(TwoShards.ShortLimit, CancellationToken.None));
         await commit.Cleanup;
         ShardResponse response = await world.Shards[0].Leader.ExecuteAsync(late!, CancellationToken.None);

@@ -11,7 +11,7 @@ int[] copies = [0, 1, 2];
 // The copies share a host name and a disk here, so each needs its own name and directory.
 foreach (int copy in copies)
 {
-    builder.AddProject<Projects.Shop>($"shop-{copy}")
+    builder.AddDotnetProject($"shop-{copy}", "../Shop/Shop.csproj")
         .WithEnvironment("ShardForge__StorageNodes", string.Join(", ", copies.Select(each => $"shop-{each}=127.0.0.1:{peerPort + each}")))
         .WithEnvironment("ShardForge__ClusterSecret", secret)
         .WithEnvironment("ShardForge__NodeId", "shop-" + copy)

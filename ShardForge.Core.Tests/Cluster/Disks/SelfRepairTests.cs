@@ -148,7 +148,7 @@ public sealed class SelfRepairTests
                 throw new IOException("Read-only file system");
         };
         ShardReplica first = cluster[0].Node.Replicas.First(replica => IsOn(replica, disk));
-        Assert.CatchAsync<ShardForgeException>(() => first.FlushAsync(CancellationToken.None).AsTask());
+        await Assert.CatchAsync<ShardForgeException>(() => first.FlushAsync(CancellationToken.None).AsTask());
         await cluster[1].FillAsync();
 
         await cluster[1].UntilProblemAsync(HealthProblemKinds.DiskFailing, found => found.Text.Contains(disk, StringComparison.Ordinal));
@@ -173,7 +173,7 @@ public sealed class SelfRepairTests
         await cluster.StopAsync(0);
         cluster.FilesOf(0).Unmount(lost);
         cluster.FilesOf(0).Flip(current, 10);
-        Assert.That(Assert.ThrowsAsync<ConfigurationException>(() => cluster.RestartAsync(0))!.Message, Does.Contain(lost));
+        Assert.That((await Assert.ThrowsAsync<ConfigurationException>(() => cluster.RestartAsync(0)))!.Message, Does.Contain(lost));
 
         disks = 2;
         await cluster.RestartAsync(0);

@@ -112,7 +112,7 @@ public sealed class DataDirectoryTests
     public async Task A_directory_in_use_is_refused()
     {
         await using DataDirectory directory = await OpenAsync();
-        Assert.That(Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync())!.Setting, Is.EqualTo("DataDirectory"));
+        Assert.That((await Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync()))!.Setting, Is.EqualTo("DataDirectory"));
     }
 
     [TestCase("n2", "c", "Lsm", "DataDirectory")]
@@ -123,7 +123,7 @@ public sealed class DataDirectoryTests
     {
         await (await OpenAsync()).DisposeAsync();
         _files.KeepsLog = true;
-        ConfigurationException error = Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync(node, cluster, engine))!;
+        ConfigurationException error = (await Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync(node, cluster, engine)))!;
         Assert.That(error.Setting, Is.EqualTo(setting));
         Assert.That(_files.TakeLog().Where(static line => !line.StartsWith("open", StringComparison.Ordinal)), Is.Empty);
         await using DataDirectory directory = await OpenAsync();
@@ -140,14 +140,14 @@ public sealed class DataDirectoryTests
             byte[] damaged = [.. bytes];
             damaged[at] ^= 0x41;
             Replace("/data/node", damaged);
-            Assert.ThrowsAsync<CorruptionException>(() => OpenAsync(), $"byte {at}");
+            await Assert.ThrowsAsync<CorruptionException>(() => OpenAsync(), $"byte {at}");
         }
 
         byte[] newer = [.. bytes];
         newer[8] = 2;
         BitConverter.TryWriteBytes(newer.AsSpan(12), Crc32C.Append(Crc32C.Compute(newer.AsSpan(0, 12)), newer.AsSpan(16)));
         Replace("/data/node", newer);
-        Assert.That(Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync())!.Setting, Is.EqualTo("DataDirectory"));
+        Assert.That((await Assert.ThrowsAsync<ConfigurationException>(() => OpenAsync()))!.Setting, Is.EqualTo("DataDirectory"));
     }
 
     [Test]
@@ -156,10 +156,10 @@ public sealed class DataDirectoryTests
         await using (DataDirectory directory = await OpenAsync())
             await directory.Log.CreateReplicaAsync(new(1), default, default);
         _files.Rename("/data/node", "/data/elsewhere");
-        Assert.ThrowsAsync<CorruptionException>(() => OpenAsync());
+        await Assert.ThrowsAsync<CorruptionException>(() => OpenAsync());
         _files.Rename("/data/elsewhere", "/data/node");
         _files.DeleteDirectory("/data/log");
-        Assert.ThrowsAsync<CorruptionException>(() => OpenAsync());
+        await Assert.ThrowsAsync<CorruptionException>(() => OpenAsync());
     }
 
     [Test]

@@ -118,7 +118,7 @@ public sealed class DirectoryLifeTests
         Assert.That(directory.Log.Replicas.Single().Term.Value, Is.EqualTo(2));
         await directory.Log.KillAsync();
         _files.DeleteDirectory("/data/log");
-        Assert.ThrowsAsync<CorruptionException>(directory.ReopenLogAsync);
+        await Assert.ThrowsAsync<CorruptionException>(directory.ReopenLogAsync);
     }
 
     [Test]

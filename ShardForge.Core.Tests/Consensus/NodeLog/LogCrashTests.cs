@@ -57,7 +57,7 @@ public sealed class LogCrashTests(bool isEncrypted)
         await using LogFixture fixture = new(s_small, isEncrypted: isEncrypted);
         IReplicaLog log = await fixture.CreateAsync(1);
         fixture.Files.FailWhen(static operation => operation.Kind == FileOperationKind.FlushDirectory);
-        Assert.CatchAsync<IOException>(async () =>
+        await Assert.CatchAsync<IOException>(async () =>
         {
             for (int i = 0; i < 100; i++)
                 await AppendAsync();

@@ -164,7 +164,7 @@ public sealed class LogRuleTests
         LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
         fixture.Files.FailWhen(static operation => operation.Kind == FileOperationKind.Flush);
-        Assert.ThrowsAsync<IOException>(async () => await log.SetHardStateAsync(new(2), new(5)));
+        await Assert.ThrowsAsync<IOException>(async () => await log.SetHardStateAsync(new(2), new(5)));
         await fixture.Log.KillAsync();
 
         // The process restarts. The page with the vote is readable from the cache, although no fsync will ever write it to the disk.
@@ -535,12 +535,12 @@ public sealed class LogRuleTests
         await log.WaitDurableAsync(durable);
         fixture.Files.FailWhen(static operation => operation.Kind == FileOperationKind.Flush);
         log.TryAppend(new(1), RaftEntryKind.Command, LogFixture.Payload(2, 100), out LogIndex lost);
-        Assert.ThrowsAsync<IOException>(async () => await log.WaitDurableAsync(lost));
+        await Assert.ThrowsAsync<IOException>(async () => await log.WaitDurableAsync(lost));
         await fixture.UntilAsync(() => failures.Count == 1, "the event comes");
         Assert.That(log.DurableIndex, Is.EqualTo(durable));
         Assert.That(log.Failure, Is.SameAs(failures[0]));
         int flushes = fixture.FlushCount;
-        Assert.ThrowsAsync<IOException>(async () => await other.SetHardStateAsync(new(9), default));
+        await Assert.ThrowsAsync<IOException>(async () => await other.SetHardStateAsync(new(9), default));
         Assert.Throws<IOException>(() => other.TryAppend(new(1), RaftEntryKind.NoOp, default, out _));
         Assert.Throws<IOException>(() => log.Compact(durable));
         Assert.That(other.Term, Is.EqualTo(new Term(1)));
@@ -593,7 +593,7 @@ public sealed class LogRuleTests
         int writes = 0;
         fixture.Files.FailWhen(operation => operation.Kind == FileOperationKind.Write && ++writes == 5, FileFault.PowerOff);
         log.TryAppend(new(1), RaftEntryKind.Command, LogFixture.Payload(1, 60_000), out LogIndex index);
-        Assert.ThrowsAsync<IOException>(async () => await log.WaitDurableAsync(index));
+        await Assert.ThrowsAsync<IOException>(async () => await log.WaitDurableAsync(index));
         await fixture.CutPowerAndReopenAsync(seed: 2);
         log = fixture.Replica(1);
         Assert.That(log.LastIndex, Is.EqualTo(new LogIndex(0)));

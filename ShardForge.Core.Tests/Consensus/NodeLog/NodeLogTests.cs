@@ -198,12 +198,12 @@ public sealed class NodeLogTests
         await fixture.CreateAsync(2);
         await fixture.Log.RemoveReplicaAsync(new(1));
         Assert.That(fixture.Log.Replicas.Select(static replica => replica.Replica), Is.EqualTo(new ReplicaId[] { new(2) }));
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await fixture.CreateAsync(1));
+        await Assert.ThrowsAsync<InvalidOperationException>(async () => await fixture.CreateAsync(1));
         await fixture.ReopenAsync();
         Assert.That(fixture.Log.WasCreated(new(1)));
         Assert.That(fixture.Log.WasCreated(new(2)));
         Assert.That(fixture.Log.WasCreated(new(3)), Is.False);
-        Assert.ThrowsAsync<InvalidOperationException>(async () => await fixture.CreateAsync(1));
+        await Assert.ThrowsAsync<InvalidOperationException>(async () => await fixture.CreateAsync(1));
         Assert.That(fixture.Log.GetDescriptor(new(2)).ToArray(), Is.EqualTo(new byte[] { 2 }));
         Assert.Throws<InvalidOperationException>(() => fixture.Log.GetDescriptor(new(1)));
     }

@@ -26,11 +26,13 @@ public sealed class ReplicaLogLimitTests
             Assert.Throws<ArgumentOutOfRangeException>(() => log.CountWithin(new(first), new(last), 1, 1));
         }
 
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await log.WaitDurableAsync(new(6)));
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await log.AppendAsync(new(7), LogFixture.Entries((1, 1)), default));
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await log.AppendAsync(new(0), LogFixture.Entries((1, 1)), default));
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await fixture.CreateAsync(0));
-        Assert.ThrowsAsync<ArgumentOutOfRangeException>(
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await log.WaitDurableAsync(new(6)));
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () =>
+            await log.AppendAsync(new(7), LogFixture.Entries((1, 1)), default));
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () =>
+            await log.AppendAsync(new(0), LogFixture.Entries((1, 1)), default));
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(async () => await fixture.CreateAsync(0));
+        await Assert.ThrowsAsync<ArgumentOutOfRangeException>(
             async () => await fixture.Log.CreateReplicaAsync(new(2), new byte[65_537], default));
     }
 
@@ -117,7 +119,7 @@ public sealed class ReplicaLogLimitTests
         await using LogFixture fixture = new();
         IReplicaLog log = await fixture.CreateAsync(1);
         fixture.Files.CapacityBytes = 100 * 1024;
-        Assert.ThrowsAsync<OverloadedException>(async () =>
+        await Assert.ThrowsAsync<OverloadedException>(async () =>
         {
             for (int i = 0; i < 100; i++)
                 await AppendAsync(log, 1);
@@ -128,14 +130,15 @@ public sealed class ReplicaLogLimitTests
 
         Assert.That(Assert.Throws<OverloadedException>(() => log.TryAppendNext(new(1), last, new(1), mixed))!.Reason,
             Is.EqualTo(OverloadReason.DiskFull));
-        Assert.ThrowsAsync<OverloadedException>(async () => await log.AppendAsync(last.Next, mixed, default));
+        await Assert.ThrowsAsync<OverloadedException>(async () => await log.AppendAsync(last.Next, mixed, default));
         await log.AppendAsync(last, mixed.AsMemory(1), default);
         Assert.That(log.LastIndex, Is.EqualTo(last.Next), "a command that is there already needs no room");
 
         while (log.HasRoomForElections)
             await log.SetHardStateAsync(new(log.Term.Value + 1), default);
-        Assert.ThrowsAsync<OverloadedException>(async () => await log.ResetToSnapshotAsync(new(99), new(1), new byte[9], generation: 2));
-        Assert.ThrowsAsync<OverloadedException>(async () => await fixture.CreateAsync(2));
+        await Assert.ThrowsAsync<OverloadedException>(async () =>
+            await log.ResetToSnapshotAsync(new(99), new(1), new byte[9], generation: 2));
+        await Assert.ThrowsAsync<OverloadedException>(async () => await fixture.CreateAsync(2));
         Assert.That((fixture.Log.WasCreated(new(2)), log.CompactedIndex.Value), Is.EqualTo((false, 0L)));
     }
 

@@ -36,11 +36,12 @@ public sealed class AddressTests
     }
 
     [Test]
-    public void A_shared_access_signature_appears_in_no_message()
+    public async Task A_shared_access_signature_appears_in_no_message()
     {
         Uri address = new(Servers.Azure, $"{Servers.AzureAccount}/{Servers.Bucket}?sv=2024-11-04&sp=rw&sig=c2VjcmV0");
         BlobContainerClient container = new(address);
-        IOException error = Assert.CatchAsync<IOException>(() => new AzureBlobObjectStore(container).PutAsync("a", new MemoryStream()))!;
+        IOException error =
+            (await Assert.CatchAsync<IOException>(() => new AzureBlobObjectStore(container).PutAsync("a", new MemoryStream())))!;
         Assert.That(error.Message, Does.Contain($"{Servers.AzureAccount}/{Servers.Bucket}").And.Contain("(403)"));
         Assert.That(error.ToString(), Does.Not.Contain("c2VjcmV0"));
     }

@@ -93,7 +93,7 @@ public sealed class NetworkFaultTests(StoreKind kind)
 
         // Every call would wait equally long for the timeout, so test only one.
         foreach (Func<Task> call in calls.Take(fault == Fault.Silence ? 1 : calls.Length))
-            CheckMessage(Assert.CatchAsync<IOException>(call)!, cause, "a/b");
+            CheckMessage((await Assert.CatchAsync<IOException>(call))!, cause, "a/b");
         _test.Network.Plan = static _ => Fault.None;
         Assert.That(await ReadAsync("a/b"), Is.EqualTo(new byte[] { 1 }));
     }
@@ -118,7 +118,7 @@ public sealed class NetworkFaultTests(StoreKind kind)
     {
         string secret = Convert.ToBase64String(RandomNumberGenerator.GetBytes(64));
         using StoreUnderTest wrong = await StoreUnderTest.CreateAsync(kind, secret);
-        IOException error = Assert.CatchAsync<IOException>(() => wrong.Store.PutAsync("a", new MemoryStream([1])))!;
+        IOException error = (await Assert.CatchAsync<IOException>(() => wrong.Store.PutAsync("a", new MemoryStream([1]))))!;
         CheckMessage(error, "(403)", "a");
         Assert.That(error.ToString(), Does.Not.Contain(secret).And.Not.Contain(Servers.AzureKey));
     }
@@ -128,7 +128,7 @@ public sealed class NetworkFaultTests(StoreKind kind)
     {
         using StoreUnderTest nowhere = await StoreUnderTest.CreateAsync(kind, place: "nowhere");
         Assert.That(() => nowhere.Store.OpenReadAsync("a"), Throws.InstanceOf<IOException>().And.Not.InstanceOf<FileNotFoundException>());
-        IOException error = Assert.CatchAsync<IOException>(() => nowhere.Store.PutAsync("a", new MemoryStream([1])))!;
+        IOException error = (await Assert.CatchAsync<IOException>(() => nowhere.Store.PutAsync("a", new MemoryStream([1]))))!;
         Assert.That(error.Message, Does.Contain("nowhere"));
     }
 

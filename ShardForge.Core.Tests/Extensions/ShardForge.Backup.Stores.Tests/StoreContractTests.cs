@@ -69,7 +69,7 @@ public sealed class StoreContractTests(StoreKind kind)
         Assert.That(ends.Count(static end => end is null), Is.EqualTo(1), string.Join('\n', ends.Select(static end => end?.Message)));
         byte[] winner = contents[Array.IndexOf(ends, null)];
         Assert.That((await ReadAsync("once")).AsSpan().SequenceEqual(winner), Is.True, "the content of the one who succeeded");
-        IOException late = Assert.CatchAsync<IOException>(() => Store.PutAsync("once", new MemoryStream([1]), onlyIfAbsent: true))!;
+        IOException late = (await Assert.CatchAsync<IOException>(() => Store.PutAsync("once", new MemoryStream([1]), onlyIfAbsent: true)))!;
         Assert.That(late.Message, Does.Contain("has an object once already"));
     }
 
@@ -125,7 +125,7 @@ public sealed class StoreContractTests(StoreKind kind)
         Assert.That(await Store.ListAsync().ToListAsync(), Is.Empty);
         foreach (long? length in new long?[] { null, 0, 1 })
         {
-            FileNotFoundException missing = Assert.CatchAsync<FileNotFoundException>(() => Store.OpenReadAsync("a", 0, length))!;
+            FileNotFoundException missing = (await Assert.CatchAsync<FileNotFoundException>(() => Store.OpenReadAsync("a", 0, length)))!;
             Assert.That(missing.Message, Does.Contain("has no object a"));
         }
     }
@@ -165,7 +165,7 @@ public sealed class StoreContractTests(StoreKind kind)
             async () => await Store.ListAsync(cancellationToken: cancelled).ToListAsync(CancellationToken.None),
         ];
         foreach (Func<Task> call in calls)
-            Assert.CatchAsync<OperationCanceledException>(call);
+            await Assert.CatchAsync<OperationCanceledException>(call);
     }
 
     [Test]

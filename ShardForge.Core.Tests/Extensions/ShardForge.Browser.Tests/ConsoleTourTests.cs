@@ -136,7 +136,7 @@ public sealed class ConsoleTourTests
         await _browser.SeeAsync("[aria-label=Waits] tr:has(.branch i)", Markup);
 
         await _browser.ActUntilAsync($"Cancel the statement of session {waiterId}", waiting);
-        Assert.That(Assert.ThrowsAsync<PostgresException>(() => waiting)!.SqlState, Is.EqualTo("57014"));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(() => waiting))!.SqlState, Is.EqualTo("57014"));
         Task granted = wait.ExecuteNonQueryAsync();
         await _browser.ActUntilAsync($"Terminate session {holderId}", granted);
         await granted;
@@ -161,7 +161,7 @@ public sealed class ConsoleTourTests
         StalledStore store = new(new FolderObjectStore(Path.Combine(_backups, "stalled")));
         Task stalled = _cluster[1].Admin.BackupAsync(store, new BackupOptions { Chain = "stalled" });
         await _browser.ActUntilAsync("Cancel the backup on node-2", stalled);
-        Assert.CatchAsync<ShardForgeException>(() => stalled);
+        await Assert.CatchAsync<ShardForgeException>(() => stalled);
         await _browser.SeeAsync("[aria-label=Tasks] tr", "Cancelled");
     }
 

@@ -27,7 +27,7 @@ public sealed class ConsoleTests
         Assert.That(await browser.GetStringAsync("/shardforge/console.css"), Is.Not.Empty);
 
         string data = await browser.GetStringAsync("/shardforge/data");
-        JsonElement shown = JsonDocument.Parse(data).RootElement;
+        JsonElement shown = JsonElement.Parse(data);
         Assert.That(shown.GetProperty("status").GetProperty("nodes").GetArrayLength(), Is.EqualTo(1));
         Assert.That(shown.GetProperty("settings").GetArrayLength(), Is.EqualTo(ClusterSetting.All.Count));
         Assert.That(data, Does.Not.Contain("secret"));

@@ -56,7 +56,7 @@ public sealed class CheckTests() : FollowTest("18", Servers.Node)
             """);
         await Target.RunAsync("create table t (id serial primary key)");
         Source = admin with { User = "mover" };
-        Assert.That(ProblemsOf(() => Follow().CatchUpAsync(Token)), Does.Contain("REPLICATION").And.Contain("CREATE")
+        Assert.That(await ProblemsOfAsync(() => Follow().CatchUpAsync(Token)), Does.Contain("REPLICATION").And.Contain("CREATE")
             .And.Contain("must own public.t").And.Contain("may not read public.t_id_seq").And.Contain("BYPASSRLS"));
         await admin.RunAsync($"alter role mover replication; grant create on database {admin.Name} to mover; alter table t owner to mover");
         await CatchUpAsync();
@@ -70,7 +70,7 @@ public sealed class CheckTests() : FollowTest("18", Servers.Node)
         await OnBothAsync("create table versions (id text primary key); insert into versions values ('1')");
         await Source.RunAsync("create table t (id int primary key, name text, card macaddr8); insert into t values (1, 'a', null)");
         await Target.RunAsync("create table t (card text, name text, id int primary key); insert into t values (null, 'own', 2)");
-        Assert.That(ProblemsOf(() => Follow().CatchUpAsync(Token)),
+        Assert.That(await ProblemsOfAsync(() => Follow().CatchUpAsync(Token)),
             Does.Contain("public.t has rows of its own").And.Not.Contain("versions"));
         await Follow(overwrite: true).CatchUpAsync(Token);
 
@@ -91,10 +91,11 @@ public sealed class CheckTests() : FollowTest("18", Servers.Node)
         await Source.RunAsync("create table t (id int primary key)");
         Database first = Source;
         Target = Source;
-        Assert.That(ProblemsOf(() => Follow(overwrite: true).CatchUpAsync(Token)), Does.Contain("the same database"));
+        Assert.That(await ProblemsOfAsync(() => Follow(overwrite: true).CatchUpAsync(Token)), Does.Contain("the same database"));
         Target = await Servers.CreateAsync("18");
         await CatchUpAsync();
-        Assert.That(ProblemsOf(() => Follow(isReverse: true).CatchUpAsync(Token)), Does.Contain("The source follows the target"));
+        Assert.That(await ProblemsOfAsync(() => Follow(isReverse: true).CatchUpAsync(Token)),
+            Does.Contain("The source follows the target"));
         Source = await Servers.CreateAsync("18");
         Assert.That(() => Follow().CatchUpAsync(Token), Throws.InstanceOf<FollowException>().With.Message.Contain("another database"));
         Assert.That(() => Follow().AbandonAsync(false, Token), Throws.InstanceOf<FollowException>());

@@ -87,7 +87,7 @@ public sealed class FinishTests(string source, string target) : FollowTest(sourc
             await Source.RunAsync($"select active from pg_replication_slots where slot_name = '{slot}'") == "f");
         await Source.RunAsync($"select pg_drop_replication_slot('{slot}')");
         await Source.RunAsync(Insert);
-        Assert.That(ProblemsOf(() => Follow().CatchUpAsync(Token)), Does.Contain("--recopy"));
+        Assert.That(await ProblemsOfAsync(() => Follow().CatchUpAsync(Token)), Does.Contain("--recopy"));
         Assert.That(await CatchUpAsync(Follow(recopy: ["*"])), Is.EqualTo("public.t"));
 
         await Follow().AbandonAsync(force: true, Token);

@@ -60,6 +60,6 @@ public abstract class FollowTest(string source, string target)
         return Log.Any(line => line.Contains(text, StringComparison.Ordinal));
     });
 
-    protected static string ProblemsOf(Func<Task> call) =>
-        string.Join('\n', Assert.ThrowsAsync<FollowCheckException>(async () => await call())!.Problems);
+    protected static async Task<string> ProblemsOfAsync(Func<Task> call) =>
+        string.Join('\n', (await Assert.ThrowsAsync<FollowCheckException>(async () => await call()))!.Problems);
 }

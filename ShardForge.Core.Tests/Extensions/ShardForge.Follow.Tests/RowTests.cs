@@ -121,7 +121,7 @@ public sealed class RowTests(string source, string target) : FollowTest(source, 
         await Source.RunAsync(Rows);
         await CatchUpAsync();
         await Source.RunAsync(Ddl);
-        Assert.That(ProblemsOf(() => Follow().CatchUpAsync(Token)), Does.Contain("lacks the index"));
+        Assert.That(await ProblemsOfAsync(() => Follow().CatchUpAsync(Token)), Does.Contain("lacks the index"));
 
         await Target.RunAsync($"{Rows}; {Ddl}");
         Assert.That(await CatchUpAsync(), Is.EqualTo("public.migrations public.t"));
@@ -140,7 +140,7 @@ public sealed class RowTests(string source, string target) : FollowTest(source, 
         Task following = Follow().RunAsync(Token);
         await UntilLoggedAsync("caught up", following);
         await Source.RunAsync(Migration);
-        Assert.That(ProblemsOf(() => following), Does.Contain("lacks the column"));
+        Assert.That(await ProblemsOfAsync(() => following), Does.Contain("lacks the column"));
 
         await Target.RunAsync(Migration);
         Assert.That(await CatchUpAsync(), Is.EqualTo("public.kinds"));
@@ -169,7 +169,7 @@ public sealed class RowTests(string source, string target) : FollowTest(source, 
         Task following = Follow().RunAsync(Token);
         await UntilLoggedAsync("caught up", following);
         await Source.RunAsync("alter table t add column b text; insert into t values (2, 2, null, 'x')");
-        Assert.That(ProblemsOf(() => following), Is.EqualTo("The target lacks the column public.t.b."));
+        Assert.That(await ProblemsOfAsync(() => following), Is.EqualTo("The target lacks the column public.t.b."));
         await Target.RunAsync("alter table t add column b text");
         Assert.That(await CatchUpAsync(), Is.Empty);
 
@@ -192,7 +192,7 @@ public sealed class RowTests(string source, string target) : FollowTest(source, 
             await Source.RunAsync("insert into t (id) select max(id) + 1 from t");
             await Source.RunAsync(ddl);
             await Source.RunAsync($"select; {change}");
-            Assert.That(ProblemsOf(() => Follow().CatchUpAsync(Token)), Does.Contain(problem));
+            Assert.That(await ProblemsOfAsync(() => Follow().CatchUpAsync(Token)), Does.Contain(problem));
             await Target.RunAsync(ddl);
             Assert.That(await CatchUpAsync(), Is.EqualTo(copied), ddl);
         }

@@ -54,7 +54,8 @@ public sealed class SchemaTests(string source, string target) : FollowTest(sourc
         // The target has only the first of two migrations.
         await OnBothAsync("create view w as select 1");
         await Source.RunAsync("alter view w set (security_barrier = true)");
-        Assert.That(ProblemsOf(() => Follow().FinishAsync(cancellationToken: Token)), Does.Contain("view public.w is not the same"));
+        Assert.That(await ProblemsOfAsync(() => Follow().FinishAsync(cancellationToken: Token)),
+            Does.Contain("view public.w is not the same"));
     }
 
     [Test]
@@ -116,7 +117,8 @@ public sealed class SchemaTests(string source, string target) : FollowTest(sourc
         await CatchUpAsync();
         foreach (string table in (string[])["prices", "early", "animals", "dogs"])
         {
-            Assert.That(Assert.ThrowsAsync<PostgresException>(() => Target.RunAsync($"insert into {table} values (3, -1)"))!.SqlState,
+            Assert.That((await Assert.ThrowsAsync<PostgresException>(() =>
+                Target.RunAsync($"insert into {table} values (3, -1)")))!.SqlState,
                 Is.EqualTo(PostgresErrorCodes.CheckViolation));
         }
     }
@@ -127,8 +129,9 @@ public sealed class SchemaTests(string source, string target) : FollowTest(sourc
         await Source.RunAsync("""
             create table t (id int primary key); create materialized view inverse as select 1 / id from t; insert into t values (0)
             """);
-        Assert.That(ProblemsOf(() => Follow().CatchUpAsync(Token)), Does.Contain("public.inverse cannot be filled"));
-        Assert.That(ProblemsOf(() => Follow().FinishAsync(cancellationToken: Token)), Does.Contain("public.inverse cannot be filled"));
+        Assert.That(await ProblemsOfAsync(() => Follow().CatchUpAsync(Token)), Does.Contain("public.inverse cannot be filled"));
+        Assert.That(await ProblemsOfAsync(() => Follow().FinishAsync(cancellationToken: Token)),
+            Does.Contain("public.inverse cannot be filled"));
         await Source.RunAsync("update t set id = 1");
         await Follow().FinishAsync(cancellationToken: Token);
         Assert.That(await Target.RunAsync("select * from inverse"), Is.EqualTo("1"));

@@ -18,7 +18,8 @@ public sealed class SourceTests(string source, string target) : FollowTest(sourc
     {
         await Source.RunAsync("create publication everything for all tables");
         await CatchUpAsync();
-        Assert.That(ProblemsOf(() => Follow().FinishAsync(new() { Reverse = true }, Token)), Does.Contain("everything is for all tables"));
+        Assert.That(await ProblemsOfAsync(() => Follow().FinishAsync(new() { Reverse = true }, Token)),
+            Does.Contain("everything is for all tables"));
         await Source.RunAsync(Insert);
         await Follow().FinishAsync(cancellationToken: Token);
         Assert.That(await Source.RunAsync("select tablename from pg_publication_tables"), Is.EqualTo("t"));
@@ -35,13 +36,14 @@ public sealed class SourceTests(string source, string target) : FollowTest(sourc
         await Database.RunAsync(worker, Insert);
         await Follow().FinishAsync(new() { Reverse = true }, Token);
         foreach (string write in (string[])[Insert, "delete from t", "truncate t", "insert into p values (1)", "update rest set id = 2"])
-            Assert.That(Assert.ThrowsAsync<PostgresException>(() => Database.RunAsync(worker, write))!.SqlState, Is.EqualTo("25006"));
+            Assert.That((await Assert.ThrowsAsync<PostgresException>(() => Database.RunAsync(worker, write)))!.SqlState,
+                Is.EqualTo("25006"));
         await Source.RunAsync($"{Migration}; update t set mail = mail");
 
         await Target.RunAsync(Insert);
         await Follow(isReverse: true).FinishAsync(cancellationToken: Token);
         Assert.That(await Database.RunAsync(worker, $"{Insert} returning id"), Is.EqualTo("3"));
-        string remedy = Assert.ThrowsAsync<PostgresException>(() => Target.RunAsync(Insert))!.Hint!.Split("run there: ")[1];
+        string remedy = (await Assert.ThrowsAsync<PostgresException>(() => Target.RunAsync(Insert)))!.Hint!.Split("run there: ")[1];
         Assert.That(Log, Has.Some.Contains(remedy));
         await Target.RunAsync(remedy);
         await Target.RunAsync(Insert);
@@ -127,7 +129,7 @@ public sealed class SourceTests(string source, string target) : FollowTest(sourc
         // A transaction that began after the copy's runs into the timeout.
         await clock.OpenAsync();
         await Database.RunAsync(clock, "begin; select 1");
-        await Database.UntilAsync(async () => await Source.RunAsync($"select 1 from pg_stat_activity where pid = {clock.ProcessID}") == "");
+        await Database.UntilAsync(async () => await Source.RunAsync($"select 1 from pg_stat_activity where pid = {clock.ProcessID}") is "");
         await Database.RunAsync(reader, "commit");
         await copying;
         Assert.That(Log, Has.One.StartsWith("Copying"));

@@ -330,7 +330,7 @@ public sealed class EngineTests : IDisposable
 
         if (isRefused)
         {
-            OverloadedException refusal = Assert.ThrowsAsync<OverloadedException>(() => write)!;
+            OverloadedException refusal = (await Assert.ThrowsAsync<OverloadedException>(() => write))!;
             Assert.That((refusal.Reason, Count(engine)), Is.EqualTo((OverloadReason.StorageEngine, written)));
             write = FillAsync(engine, written, 100);
         }
@@ -347,7 +347,7 @@ public sealed class EngineTests : IDisposable
         string file = Directory.GetFiles(_folder, lost, SearchOption.AllDirectories).Single();
         File.Delete(file);
 
-        Assert.That(Assert.ThrowsAsync<CorruptionException>(async () => await s_small.OpenAsync(_folder))!.Path, Is.EqualTo(file));
+        Assert.That((await Assert.ThrowsAsync<CorruptionException>(async () => await s_small.OpenAsync(_folder)))!.Path, Is.EqualTo(file));
         if (lost != "ENGINE")
             Assert.That((await StorageEngines.VerifyAsync(_folder)).Damage.Single().Path, Is.EqualTo(file));
     }

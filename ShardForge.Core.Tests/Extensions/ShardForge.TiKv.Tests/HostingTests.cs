@@ -119,7 +119,7 @@ public sealed class HostingTests
     public async Task A_wrong_setting_is_named_before_the_application_starts(string setting, string value, string message)
     {
         await using GatewayHost host = new() { Settings = { [setting] = value } };
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(host.StartAsync);
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(host.StartAsync);
         Assert.That(error?.Message, Does.StartWith($"ShardForgeTiKv:{setting} ").And.Contain(message));
     }
 

@@ -66,7 +66,7 @@ internal static class ColdSession
             try
             {
                 await node.PutAsync($"live-{number}", $"{number}", cancellationToken: CancellationToken.None);
-                await Console.Out.WriteAsync($"ack {number} .\n");
+                await Console.Out.WriteAsync($"ack {number} .\n", CancellationToken.None);
             }
             catch (ShardForgeException error) when (error.IsTransient || error is OutcomeUnknownException)
             {

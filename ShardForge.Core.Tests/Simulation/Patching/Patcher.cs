@@ -115,13 +115,6 @@ internal sealed class Patcher
         (finalize.OpCode, finalize.Operand) = (OpCodes.Pop, null);
         Edges.InsertAfter(finalizers, finalize, [Instruction.Create(OpCodes.Pop)]);
 
-        // This one is native, and needs a body before it can get a hook.
-        MethodDefinition threadId = Find("System.Environment", "get_CurrentManagedThreadId");
-        FieldDefinition id = _module.GetType("System.Threading.Thread").Fields.First(static field => field.Name == "_managedThreadId");
-        (threadId.IsInternalCall, id.IsAssembly) = (false, true);
-        SetBody(threadId,
-            Instruction.Create(OpCodes.Call, Find("System.Threading.Thread", "get_CurrentThread")), Instruction.Create(OpCodes.Ldfld, id));
-
         MethodDefinition Find(string type, string name) => _module.GetType(type)?.Methods.FirstOrDefault(method => method.Name == name)
             ?? throw new InvalidOperationException($"This runtime has no {type}.{name}.");
     }

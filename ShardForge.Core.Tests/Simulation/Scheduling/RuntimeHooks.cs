@@ -10,7 +10,7 @@ internal static unsafe class RuntimeHooks
 {
     private const string Threading = "System.Threading.", Transactions = "System.Transactions.Local";
 
-    private static readonly TimeSpan s_yield = TimeSpan.FromMicroseconds(50), s_lockPollMax = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan s_yield = TimeSpan.FromMicroseconds(50);
     private static readonly DateTime s_start = new(2030, 1, 1, 0, 0, 0, DateTimeKind.Utc);
     private static readonly Dictionary<nint, object> s_waitHandles = [];
 
@@ -104,7 +104,7 @@ internal static unsafe class RuntimeHooks
     {
     }
 
-    // ---- threads and blocking, on which SemaphoreSlim, ManualResetEventSlim, Task.Wait and Lock are built
+    // ---- threads and blocking, on which SemaphoreSlim, ManualResetEventSlim, Task.Wait and Monitor are built
 
     [Hook(Threading + "Thread", "StartCore")]
     public static void StartThread(Thread thread)
@@ -132,29 +132,22 @@ internal static unsafe class RuntimeHooks
         return true;
     }
 
-    [Hook(Threading + "Monitor", "Enter_Slowpath")]
-    public static void EnterMonitor(object gate)
+    [Hook(Threading + "Lock", "Wait")]
+    public static bool WaitForPulse(object gate, int milliseconds, object owner)
     {
-        for (TimeSpan pause = s_yield; !Monitor.TryEnter(gate); pause = pause < s_lockPollMax ? pause + pause : pause)
-            Scheduler.Sleep(pause);
-    }
-
-    [Hook(Threading + "Monitor", "Wait")]
-    public static bool WaitForPulse(object gate, int milliseconds)
-    {
-        int depth = 0;
-        for (; Monitor.IsEntered(gate); depth++)
-            Monitor.Exit(gate);
+        (Lock held, int depth) = ((Lock)gate, 0);
+        for (; held.IsHeldByCurrentThread; depth++)
+            held.Exit();
         bool wasPulsed = Scheduler.Wait(gate, TimeSpan.FromMilliseconds(milliseconds));
         for (; depth > 0; depth--)
-            Monitor.Enter(gate);
+            held.Enter();
         return wasPulsed;
     }
 
-    [Hook(Threading + "Monitor", "Pulse")]
+    [Hook(Threading + "Lock", "Pulse")]
     public static void Pulse(object gate) => Scheduler.Wake(gate, wakesAll: false);
 
-    [Hook(Threading + "Monitor", "PulseAll")]
+    [Hook(Threading + "Lock", "PulseAll")]
     public static void PulseAll(object gate) => Scheduler.Wake(gate, wakesAll: true);
 
     // The real handle keeps the state, and is only ever polled.

@@ -45,6 +45,6 @@ internal static class SuiteHooks
     [Hook(typeof(ReadEpoch), nameof(ReadEpoch.Enter), Kind = HookKind.Observes)]
     public static void CountRead() => Probes.Pass(Probes.Clock);
 
-    [Hook(typeof(Process), "StartCore", Kind = HookKind.Observes)]
-    public static void StartProcess(object process, object start) => Report.Skip("It starts a process.");
+    [Hook(typeof(Process), nameof(Process.Start), Kind = HookKind.Observes)]
+    public static void StartProcess(object process) => Report.Skip("It starts a process.");
 }

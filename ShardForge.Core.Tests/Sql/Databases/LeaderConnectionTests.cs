@@ -52,7 +52,8 @@ public sealed class LeaderConnectionTests
         }
 
         Assert.That(((byte[])(await AskAsync(connection, "select content from jobs"))!).SequenceEqual(content), Is.True);
-        Assert.That(Assert.ThrowsAsync<PostgresException>(() => AskAsync(connection, "select 1 / 0"))!.SqlState, Is.EqualTo("22012"));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(() => AskAsync(connection, "select 1 / 0")))!.SqlState,
+            Is.EqualTo("22012"));
 
         await AskAsync(connection, "listen work");
         Task<bool> notified = connection.WaitAsync(SqlCalls.Limit);
@@ -60,11 +61,11 @@ public sealed class LeaderConnectionTests
         Assert.That(await notified, Is.True);
 
         await using NpgsqlCommand sleep = new("select pg_sleep(600)", connection) { CommandTimeout = 1 };
-        Assert.That(Assert.ThrowsAsync<NpgsqlException>(sleep.ExecuteNonQueryAsync)!.InnerException, Is.TypeOf<TimeoutException>());
+        Assert.That((await Assert.ThrowsAsync<NpgsqlException>(sleep.ExecuteNonQueryAsync))!.InnerException, Is.TypeOf<TimeoutException>());
         Assert.That(await AskAsync(connection, "select 1"), Is.EqualTo(1));
 
         await using NpgsqlConnection missing = new($"{cluster[0].LeaderConnectionString};Database=none");
-        Assert.That(Assert.ThrowsAsync<PostgresException>(missing.OpenAsync)!.SqlState, Is.EqualTo("3D000"));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(missing.OpenAsync))!.SqlState, Is.EqualTo("3D000"));
     }
 
     [Test]
@@ -84,7 +85,7 @@ public sealed class LeaderConnectionTests
 
         if (how != "close")
         {
-            NpgsqlException error = Assert.CatchAsync<NpgsqlException>(() => AskAsync(connection, "commit"))!;
+            NpgsqlException error = (await Assert.CatchAsync<NpgsqlException>(() => AskAsync(connection, "commit")))!;
             Assert.That(error.IsTransient, Is.True, error.ToString());
         }
 
@@ -104,7 +105,7 @@ public sealed class LeaderConnectionTests
             $"select state = 'active' from pg_stat_activity where pid = {doomed.ProcessID}") is true, "the statement to run");
 
         await cluster.KillAsync(0);
-        Assert.CatchAsync<NpgsqlException>(() => sleeping);
+        await Assert.CatchAsync<NpgsqlException>(() => sleeping);
         Assert.That(await AskAsync(next, "insert into jobs values (1) returning id"), Is.EqualTo(1));
     }
 

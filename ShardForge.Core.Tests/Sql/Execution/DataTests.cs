@@ -82,6 +82,19 @@ public sealed class DataTests
     }
 
     [Test]
+    public async Task A_float_is_read_as_a_decimal_without_the_noise_of_its_last_digits()
+    {
+        await using ShardForgeCommand command =
+            new("select 0.1::float8, 14.1::float4, array[-1.23e-5::float8], 'NaN'::float8, 1e30::float8", _connection);
+        await using ShardForgeDataReader reader = await command.ExecuteReaderAsync();
+        Assert.That(await reader.ReadAsync());
+        Assert.That((reader.GetDecimal(0), reader.GetDecimal(1)), Is.EqualTo((0.1m, 14.1m)));
+        Assert.That(reader.GetFieldValue<decimal[]>(2), Is.EqualTo([-0.0000123m]));
+        Assert.Throws<OverflowException>(() => reader.GetDecimal(3));
+        Assert.Throws<OverflowException>(() => reader.GetDecimal(4));
+    }
+
+    [Test]
     public async Task Column_metadata_is_available_before_the_first_row_and_a_command_returns_multiple_result_sets()
     {
         await using ShardForgeCommand command =
@@ -102,8 +115,8 @@ public sealed class DataTests
     [Test]
     public async Task A_multi_statement_command_is_atomic()
     {
-        ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(
-            () => ExecuteAsync("insert into t values (6000, 'a'); insert into t values (1, 'b')"))!;
+        ShardForgeSqlException error = (await Assert.ThrowsAsync<ShardForgeSqlException>(
+            () => ExecuteAsync("insert into t values (6000, 'a'); insert into t values (1, 'b')")))!;
         Assert.That((error.SqlState, error.TableName, error.ConstraintName, error.IsTransient),
             Is.EqualTo(("23505", "t", "t_pkey", false)));
         Assert.That(error.Detail, Is.EqualTo("Key (id)=(1) already exists."));
@@ -115,7 +128,7 @@ public sealed class DataTests
             "insert into t values ($1, 'batch')")
         { Parameters = { new ShardForgeParameter(null, 7000) } });
         batch.BatchCommands.Add(new ShardForgeBatchCommand("insert into t values (1, 'b')"));
-        Assert.ThrowsAsync<ShardForgeSqlException>(() => batch.ExecuteNonQueryAsync());
+        await Assert.ThrowsAsync<ShardForgeSqlException>(() => batch.ExecuteNonQueryAsync());
         Assert.That(await ScalarAsync("select count(*) from t where id = 7000"), Is.EqualTo(0));
     }
 
@@ -126,8 +139,8 @@ public sealed class DataTests
         {
             await ExecuteAsync("update t set name = 'first' where id = 1");
             await transaction.SaveAsync("here");
-            Assert.ThrowsAsync<ShardForgeSqlException>(() => ExecuteAsync("select nothing"));
-            Assert.That(Assert.ThrowsAsync<ShardForgeSqlException>(() => ExecuteAsync("select 1"))!.SqlState, Is.EqualTo("25P02"));
+            await Assert.ThrowsAsync<ShardForgeSqlException>(() => ExecuteAsync("select nothing"));
+            Assert.That((await Assert.ThrowsAsync<ShardForgeSqlException>(() => ExecuteAsync("select 1")))!.SqlState, Is.EqualTo("25P02"));
             await transaction.RollbackAsync("here");
             await ExecuteAsync("update t set name = 'second' where id = 2");
             await transaction.CommitAsync();
@@ -167,9 +180,9 @@ public sealed class DataTests
     {
         const string Endless = "select count(*) from generate_series(1, 100000) a, generate_series(1, 100000) b";
         await using ShardForgeCommand command = new(Endless, _connection) { CommandTimeout = 1 };
-        Assert.That(Assert.ThrowsAsync<ShardForgeSqlException>(() => command.ExecuteScalarAsync())!.SqlState, Is.EqualTo("57014"));
+        Assert.That((await Assert.ThrowsAsync<ShardForgeSqlException>(() => command.ExecuteScalarAsync()))!.SqlState, Is.EqualTo("57014"));
         using CancellationTokenSource cancel = new(TimeSpan.FromMilliseconds(50));
-        Assert.That(Assert.ThrowsAsync<ShardForgeSqlException>(() => command.ExecuteScalarAsync(cancel.Token))!.SqlState,
+        Assert.That((await Assert.ThrowsAsync<ShardForgeSqlException>(() => command.ExecuteScalarAsync(cancel.Token)))!.SqlState,
             Is.EqualTo("57014"));
         Assert.That(await ScalarAsync("select 1"), Is.EqualTo(1));
     }

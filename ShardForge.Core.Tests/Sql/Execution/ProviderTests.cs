@@ -106,6 +106,6 @@ public sealed class ProviderTests
         batch.BatchCommands.Add(new ShardForgeBatchCommand("select"));
         Assert.That(await batch.ExecuteScalarAsync(), Is.Null);
         batch.BatchCommands[0].CommandText = "select 1 / (5000 - g) from generate_series(1, 5000) g";
-        Assert.That(Assert.ThrowsAsync<ShardForgeSqlException>(() => batch.ExecuteScalarAsync())!.SqlState, Is.EqualTo("22012"));
+        Assert.That((await Assert.ThrowsAsync<ShardForgeSqlException>(() => batch.ExecuteScalarAsync()))!.SqlState, Is.EqualTo("22012"));
     }
 }

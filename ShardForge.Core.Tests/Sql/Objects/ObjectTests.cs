@@ -58,7 +58,7 @@ public sealed class ObjectTests
         }
 
         insert.Parameters[2].Value = new Person { Age = -1 };
-        Assert.That(Assert.ThrowsAsync<PostgresException>(() => insert.ExecuteNonQueryAsync())!.SqlState, Is.EqualTo("23514"));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(() => insert.ExecuteNonQueryAsync()))!.SqlState, Is.EqualTo("23514"));
     }
 
     [TestCase("drop table t cascade", "drop cascades to view a\ndrop cascades to view b")]
@@ -99,7 +99,7 @@ public sealed class ObjectTests
         await command.ExecuteNonQueryAsync();
         command.CommandText = statement;
 
-        ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(() => command.ExecuteNonQueryAsync())!;
+        ShardForgeSqlException error = (await Assert.ThrowsAsync<ShardForgeSqlException>(() => command.ExecuteNonQueryAsync()))!;
         Assert.That(error.SqlState, Does.StartWith("23"));
         Assert.That($"{error} {error.Detail}", Does.Not.Contain("secret"));
     }
@@ -114,7 +114,8 @@ public sealed class ObjectTests
         object?[] seen = await Task.WhenAll(Enumerable.Range(0, 20).Select(_ => Task.Run(() => RunAsync("select bump()"))));
 
         Assert.That(seen, Is.EquivalentTo(Enumerable.Range(1, 20)));
-        Assert.That(Assert.ThrowsAsync<ShardForgeSqlException>(() => RunAsync("update t set n = bump()"))!.SqlState, Is.EqualTo("27000"));
+        Assert.That((await Assert.ThrowsAsync<ShardForgeSqlException>(() => RunAsync("update t set n = bump()")))!.SqlState,
+            Is.EqualTo("27000"));
 
         async Task<object?> RunAsync(string text)
         {

@@ -162,7 +162,7 @@ public sealed class PlpgsqlTests
         await limit.ExecuteNonQueryAsync();
 
         Assert.That(await call.ExecuteScalarAsync(), Is.EqualTo("canceling statement due to statement timeout 1"));
-        Assert.That(Assert.ThrowsAsync<PostgresException>(afterwards.ExecuteNonQueryAsync)!.MessageText, Does.EndWith("timeout"));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(afterwards.ExecuteNonQueryAsync))!.MessageText, Does.EndWith("timeout"));
     }
 
     [Test]
@@ -182,7 +182,7 @@ public sealed class PlpgsqlTests
         connection.Notice += (_, each) => notices.Add($"{each.Notice.MessageText} {each.Notice.Detail} {each.Notice.Hint}");
         await using NpgsqlCommand command = new("do 'begin perform inner_one(0); end'", connection);
 
-        PostgresException? error = Assert.ThrowsAsync<PostgresException>(command.ExecuteNonQueryAsync);
+        PostgresException? error = await Assert.ThrowsAsync<PostgresException>(command.ExecuteNonQueryAsync);
 
         Assert.That(notices, Is.EqualTo(["n is 0 more less"]));
         Assert.That(error!.Where, Is.EqualTo("PL/pgSQL function inner_one(integer) line 4 at RETURN\n"

@@ -104,7 +104,7 @@ public sealed class DroppedTableSpaceTests
         await archive.DisposeAsync();
         Assert.That(archive.RestorableUntil, Is.GreaterThanOrEqualTo(current.Timestamp), archive.Problem);
         await UntilHistoryIsGoneAsync(cluster, stale.Timestamp);
-        Assert.ThrowsAsync<HistoryGoneException>(async () => await db.WatchAsync(KeyRange.All, stale).FirstAsync());
+        await Assert.ThrowsAsync<HistoryGoneException>(async () => await db.WatchAsync(KeyRange.All, stale).FirstAsync());
 
         await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(
             new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });

@@ -59,7 +59,7 @@ public sealed class LargeChangeTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(s_small);
         await node.RunAsync("create table t (id int primary key, a int, b text)");
         const string Load = $"insert into t {Rows}(1, 3000) i";
-        ShardForgeSqlException refusal = Assert.ThrowsAsync<ShardForgeSqlException>(() => node.RunAsync(Load))!;
+        ShardForgeSqlException refusal = (await Assert.ThrowsAsync<ShardForgeSqlException>(() => node.RunAsync(Load)))!;
 
         Assert.That(refusal.SqlState, Is.EqualTo("54000"));
         Assert.That(refusal.Message, Does.Contain("Limits.TransactionBytesMax"));

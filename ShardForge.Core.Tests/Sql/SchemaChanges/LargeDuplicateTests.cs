@@ -12,7 +12,7 @@ public sealed class LargeDuplicateTests
             await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = Limits.Default with { KeyBytesMax = 32_000 } });
         await node.RunAsync("create table t (id int primary key, k text); insert into t select generate_series(1, 2), repeat('x', 20000)");
         ShardForgeSqlException error =
-            Assert.ThrowsAsync<ShardForgeSqlException>(() => node.RunAsync($"alter table t add unique (k) {timing}"))!;
+            (await Assert.ThrowsAsync<ShardForgeSqlException>(() => node.RunAsync($"alter table t add unique (k) {timing}")))!;
         Assert.That(error.SqlState, Is.EqualTo("23505"), error.Message);
         Assert.That(error.Detail, Does.StartWith("Key (k)=(xxx"));
     }

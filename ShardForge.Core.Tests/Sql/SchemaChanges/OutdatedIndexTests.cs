@@ -77,7 +77,7 @@ public sealed class OutdatedIndexTests
         Assert.That(await node.RunAsync("select id from t where name <= 'b' order by name"), Is.EqualTo("2 1"));
         foreach (string write in (string[])["insert into t values (0, 'b')", "update t set name = 'b' where id = 2"])
         {
-            ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(() => node.RunAsync(write))!;
+            ShardForgeSqlException error = (await Assert.ThrowsAsync<ShardForgeSqlException>(() => node.RunAsync(write)))!;
             Assert.That((error.SqlState, error.ConstraintName), Is.EqualTo(("55000", "names")), error.Message);
         }
 

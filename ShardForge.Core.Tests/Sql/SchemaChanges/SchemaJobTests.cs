@@ -51,8 +51,9 @@ public sealed class SchemaJobTests
         await Service.EndJobAsync(job.Id);
         Assert.That(await Service.EndJobAsync(job.Id), Is.False);
 
-        Assert.That(Assert.ThrowsAsync<SqlException>(() => job.ClaimAsync(ranges[1], default).AsTask())!.SqlState, Is.EqualTo("40001"));
-        Assert.That(Assert.ThrowsAsync<SqlException>(() => job.CheckOwnAsync(default).AsTask())!.SqlState, Is.EqualTo("40001"));
+        Assert.That((await Assert.ThrowsAsync<SqlException>(() => job.ClaimAsync(ranges[1], default).AsTask()))!.SqlState,
+            Is.EqualTo("40001"));
+        Assert.That((await Assert.ThrowsAsync<SqlException>(() => job.CheckOwnAsync(default).AsTask()))!.SqlState, Is.EqualTo("40001"));
         ClientTransaction transaction = await Service.Client.BeginTransactionAsync(new() { Timeout = SqlCalls.Limit }, default);
         job.Publish(transaction, ranges[0]);
         await Assert.ThatAsync(() => transaction.CommitAsync(default).AsTask(), Throws.TypeOf<TransactionConflictException>());

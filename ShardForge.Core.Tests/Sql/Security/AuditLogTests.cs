@@ -29,7 +29,7 @@ public sealed class AuditLogTests : IDisposable
 
     [TearDown]
     public void No_line_has_a_secret_or_a_line_break() =>
-        Assert.That(_log.Lines, Has.None.Contains(Secret).And.None.Matches<string>(static line => line.ReplaceLineEndings("") != line));
+        Assert.That(_log.Lines, Has.None.Contains(Secret).And.None.Matches<string>(static line => line!.ReplaceLineEndings("") != line));
 
     [Category("Slow")]
     [Test]

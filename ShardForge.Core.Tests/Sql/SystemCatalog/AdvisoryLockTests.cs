@@ -73,7 +73,7 @@ public sealed class AdvisoryLockTests
         await using ShardForgeCommand command = new("select pg_advisory_lock(1)", second);
         Task<object?> waiting = command.ExecuteScalarAsync(ended.Token);
         await ended.CancelAsync();
-        Assert.CatchAsync(() => waiting);
+        await Assert.CatchAsync(() => waiting);
         await RunAsync(first, "select pg_advisory_unlock(1)");
         await using ShardForgeConnection third = await node.Sql.OpenConnectionAsync();
         await RunAsync(third, "select pg_advisory_lock(1)");

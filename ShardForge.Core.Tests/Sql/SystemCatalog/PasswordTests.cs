@@ -17,6 +17,13 @@ public sealed class PasswordTests
         Assert.That(verifier.ToString(), Does.Not.Contain("secret"));
     }
 
+    [Test]
+    public void A_verifier_may_have_set_bits_after_the_last_byte_of_its_salt()
+    {
+        string key = Convert.ToBase64String(new byte[SHA256.HashSizeInBytes]);
+        Assert.That(PasswordVerifier.TryParse($"SCRAM-SHA-256$4096:c2FsdB==${key}:{key}")?.Salt, Is.EqualTo("salt"u8.ToArray()));
+    }
+
     [TestCase("pass\u00ADword", "password", Description = "a soft hyphen is dropped")]
     [TestCase("a\u00A0b\u200Bc", "a b c", Description = "other spaces become plain ones")]
     [TestCase("m\u00B2 a\u0308", "m2 \u00E4", Description = "normalized to NFKC")]

@@ -35,8 +35,8 @@ public sealed class ClientEncodingTests
 
         Assert.That(await node.Cluster.RunAsync("select größe, tags, j from tä order by 1"), Is.EqualTo("ß|| äé|{ö,NULL}|\"ü\""));
         await using NpgsqlCommand euro = new("select chr(8364)", connection), missing = new("table ÿ", connection);
-        Assert.That(Assert.ThrowsAsync<PostgresException>(() => euro.ExecuteScalarAsync())!.SqlState, Is.EqualTo("22P05"));
-        Assert.That(Assert.ThrowsAsync<PostgresException>(() => missing.ExecuteScalarAsync())!.MessageText, Does.Contain("\"ÿ\""));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(() => euro.ExecuteScalarAsync()))!.SqlState, Is.EqualTo("22P05"));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(() => missing.ExecuteScalarAsync()))!.MessageText, Does.Contain("\"ÿ\""));
     }
 
     [Test]
@@ -50,7 +50,7 @@ public sealed class ClientEncodingTests
         await using NpgsqlCommand query = new("select ascii('\u0080') || chr(8364) || pg_client_encoding()", connection);
         Assert.That(await query.ExecuteScalarAsync(), Is.EqualTo("8364\u0080WIN1252"));
         query.CommandText = "select '\u0081'";
-        Assert.That(Assert.ThrowsAsync<PostgresException>(() => query.ExecuteScalarAsync())!.SqlState, Is.EqualTo("22P05"));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(() => query.ExecuteScalarAsync()))!.SqlState, Is.EqualTo("22P05"));
 
         await using (TextWriter writer = await connection.BeginTextImportAsync("copy t from stdin"))
             await ((StreamWriter)writer).BaseStream.WriteAsync((byte[])[0x80, (byte)'\n']);

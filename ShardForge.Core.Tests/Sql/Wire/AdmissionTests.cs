@@ -31,9 +31,9 @@ public sealed class AdmissionTests
 
         GateOf(node.Cluster).Freeze(step: TimeSpan.FromSeconds(11));
 
-        DbException error = Assert.CatchAsync<DbException>(() => inserting)!;
+        DbException error = (await Assert.CatchAsync<DbException>(() => inserting))!;
         Assert.That((error.SqlState, error.IsTransient), Is.EqualTo(("40001", true)));
-        Assert.That(Assert.ThrowsAsync<OverloadedException>(() => putting)!.Reason, Is.EqualTo(OverloadReason.NodeCalls));
+        Assert.That((await Assert.ThrowsAsync<OverloadedException>(() => putting))!.Reason, Is.EqualTo(OverloadReason.NodeCalls));
         await node.Cluster.UntilProblemAsync(HealthProblemKinds.Overloaded);
         IReadOnlyList<MetricValue> metrics = (await node.Cluster.Admin.GetMetricsAsync())[0].Values;
         Assert.That(metrics.Where(static each => each.Name is "shardforge.admission.refused" or "shardforge.admission.wait")
@@ -61,7 +61,7 @@ public sealed class AdmissionTests
 
         GateOf(node.Cluster).Freeze(step: TimeSpan.FromSeconds(11));
 
-        DbException error = Assert.CatchAsync<DbException>(() => batch)!;
+        DbException error = (await Assert.CatchAsync<DbException>(() => batch))!;
         Assert.That((error.SqlState, error.IsTransient), Is.EqualTo(("40003", false)));
         all.Dispose();
         Assert.That(await holder.AskAsync("select n from t"), Is.EqualTo(11));

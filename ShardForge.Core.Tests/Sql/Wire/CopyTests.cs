@@ -69,22 +69,22 @@ public sealed class CopyTests
     [TestCase("1,a,N/A\n", "line 1, column price", "NULL 'N/A'")]
     public async Task A_malformed_file_is_rejected_with_position_and_cause(string file, string place, string cause)
     {
-        ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync(file))!;
+        ShardForgeSqlException error = (await Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync(file)))!;
         Assert.That(error.Where, Does.StartWith($"COPY t, {place}"));
         Assert.That(error.Hint, Does.Contain(cause));
         Assert.That(await _db.AskAsync("select count(*) from t"), Is.Zero);
     }
 
     [Test]
-    public void A_header_with_the_columns_in_another_order_is_named_as_the_cause() => Assert.That(
-        Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync("name,id,price\na,1,1\n", "format csv, header"))!.Hint,
+    public async Task A_header_with_the_columns_in_another_order_is_named_as_the_cause() => Assert.That(
+        (await Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync("name,id,price\na,1,1\n", "format csv, header")))!.Hint,
         Does.Contain("the header differs"));
 
     [Test]
     public async Task A_duplicate_in_a_later_batch_names_its_line_and_no_row_stays()
     {
         string file = string.Concat(Enumerable.Range(1, 2_500).Select(static line => $"{(line == 2_222 ? 5 : line)},a,1\n"));
-        ShardForgeSqlException error = Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync(file))!;
+        ShardForgeSqlException error = (await Assert.ThrowsAsync<ShardForgeSqlException>(() => LoadAsync(file)))!;
         Assert.That((error.SqlState, error.Where), Is.EqualTo(("23505", "COPY t, line 2222")));
         Assert.That(await _db.AskAsync("select count(*) from t"), Is.Zero);
     }
@@ -104,7 +104,7 @@ public sealed class CopyTests
         Task copying = _db.CopyFromAsync("copy t (name) from stdin", pipe.Reader.AsStream(), cancel.Token);
         await pipe.Writer.WriteAsync(Encoding.ASCII.GetBytes(new string('\n', 1_500)));
         await (fails ? pipe.Writer.CompleteAsync(new IOException()).AsTask() : cancel.CancelAsync());
-        Assert.That(Assert.CatchAsync(() => copying), fails ? Is.TypeOf<IOException>() : Has.Property("SqlState").EqualTo("57014"));
+        Assert.That(await Assert.CatchAsync(() => copying), fails ? Is.TypeOf<IOException>() : Has.Property("SqlState").EqualTo("57014"));
         Assert.That(await _db.AskAsync("select count(*) from t"), Is.Zero);
     }
 

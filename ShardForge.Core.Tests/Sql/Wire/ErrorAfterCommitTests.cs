@@ -91,10 +91,11 @@ public sealed class ErrorAfterCommitTests
 
         command.Cancel();
 
-        DbException error = Assert.CatchAsync<DbException>(() => running)!;
+        DbException error = (await Assert.CatchAsync<DbException>(() => running))!;
         Assert.That((error.SqlState, error.IsTransient), Is.EqualTo(("57014", false)));
         await client.AskAsync("set statement_timeout = 1");
-        Assert.That(Assert.CatchAsync<DbException>(() => client.AskAsync(Sleep))!.IsTransient, "the next command has committed nothing");
+        Assert.That((await Assert.CatchAsync<DbException>(() =>
+            client.AskAsync(Sleep)))!.IsTransient, "the next command has committed nothing");
     }
 
     [TestCase("insert into t values (1) returning chr(8364)")]

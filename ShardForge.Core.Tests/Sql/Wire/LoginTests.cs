@@ -21,8 +21,8 @@ public sealed class LoginTests
         return await command.ExecuteScalarAsync();
     }
 
-    private static string StateOf(NpgsqlConnectionStringBuilder builder) =>
-        Assert.ThrowsAsync<PostgresException>(() => AskAsync(builder))!.SqlState;
+    private static async Task<string> StateOfAsync(NpgsqlConnectionStringBuilder builder) =>
+        (await Assert.ThrowsAsync<PostgresException>(() => AskAsync(builder)))!.SqlState;
 
     [Category("Slow")]
     [Test]
@@ -43,11 +43,11 @@ public sealed class LoginTests
 
         NpgsqlConnectionStringBuilder wrong = node.ConnectionString();
         wrong.Password = "wrong";
-        Assert.That(StateOf(wrong), Is.EqualTo("28P01"));
+        Assert.That(await StateOfAsync(wrong), Is.EqualTo("28P01"));
         wrong.Username = "nobody";
-        Assert.That(StateOf(wrong), Is.EqualTo("28P01"));
+        Assert.That(await StateOfAsync(wrong), Is.EqualTo("28P01"));
         good.Database = "nothing";
-        Assert.That(StateOf(good), Is.EqualTo("3D000"));
+        Assert.That(await StateOfAsync(good), Is.EqualTo("3D000"));
     }
 
     [Test]
@@ -87,7 +87,7 @@ public sealed class LoginTests
         await using (NpgsqlConnection first = new(builder.ConnectionString))
         {
             await first.OpenAsync();
-            Assert.That(StateOf(builder), Is.EqualTo("53300"));
+            Assert.That(await StateOfAsync(builder), Is.EqualTo("53300"));
         }
 
         // The server notices a closed connection only after a delay.

@@ -76,7 +76,7 @@ public sealed class NpgsqlTests
         {
             BatchCommands = { new NpgsqlBatchCommand("insert into t values (7000, 'batch')"), new("insert into t values (1, 'b')") },
         };
-        PostgresException error = Assert.ThrowsAsync<PostgresException>(() => batch.ExecuteNonQueryAsync())!;
+        PostgresException error = (await Assert.ThrowsAsync<PostgresException>(() => batch.ExecuteNonQueryAsync()))!;
         Assert.That((error.SqlState, error.TableName, error.ConstraintName, error.Detail),
             Is.EqualTo(("23505", "t", "t_pkey", "Key (id)=(1) already exists.")));
         Assert.That(await ScalarAsync(connection, "select count(*) from t where id = 7000"), Is.EqualTo(0));
@@ -93,8 +93,10 @@ public sealed class NpgsqlTests
         await using NpgsqlConnection connection = await _node.Clients.OpenConnectionAsync();
         await using NpgsqlTransaction transaction = await connection.BeginTransactionAsync();
         await transaction.SaveAsync("here");
-        Assert.That(Assert.ThrowsAsync<PostgresException>(() => ScalarAsync(connection, "select nothing"))!.SqlState, Is.EqualTo("42703"));
-        Assert.That(Assert.ThrowsAsync<PostgresException>(() => ScalarAsync(connection, "select 1"))!.SqlState, Is.EqualTo("25P02"));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(() => ScalarAsync(connection, "select nothing")))!.SqlState,
+            Is.EqualTo("42703"));
+        Assert.That((await Assert.ThrowsAsync<PostgresException>(() => ScalarAsync(connection, "select 1")))!.SqlState,
+            Is.EqualTo("25P02"));
         await transaction.RollbackAsync("here");
         Assert.That(await ScalarAsync(connection, "select 1"), Is.EqualTo(1));
         await transaction.CommitAsync();
@@ -126,7 +128,7 @@ public sealed class NpgsqlTests
         Assert.That(async () => await command.ExecuteScalarAsync(cancel.Token), Throws.InstanceOf<OperationCanceledException>());
         Assert.That(await ScalarAsync(connection, "select 1"), Is.EqualTo(1));
         await ScalarAsync(connection, "set statement_timeout = 100");
-        PostgresException error = Assert.ThrowsAsync<PostgresException>(() => ScalarAsync(connection, Endless))!;
+        PostgresException error = (await Assert.ThrowsAsync<PostgresException>(() => ScalarAsync(connection, Endless)))!;
         Assert.That((error.SqlState, error.MessageText), Is.EqualTo(("57014", "canceling statement due to statement timeout")));
     }
 }

@@ -61,7 +61,7 @@ public sealed class ProviderTests(bool isNpgsql)
             () => transaction.CommitAsync(cancelled), () => transaction.RollbackAsync(cancelled),
         ];
         foreach (Func<Task> call in calls)
-            Assert.That(Assert.CatchAsync<OperationCanceledException>(() => call())!.CancellationToken, Is.EqualTo(cancelled));
+            Assert.That((await Assert.CatchAsync<OperationCanceledException>(() => call()))!.CancellationToken, Is.EqualTo(cancelled));
 
         await transaction.CommitAsync();
         Assert.That(await connection.AskAsync("select count(*) from t"), Is.EqualTo(1));
@@ -76,7 +76,8 @@ public sealed class ProviderTests(bool isNpgsql)
         await using DbConnection connection = await ConnectAsync(node);
         await using DbBatch batch = CreateBatch(connection, "select 1", failing, "select 3");
 
-        Assert.That(Assert.CatchAsync<DbException>(() => batch.ExecuteNonQueryAsync())!.BatchCommand, Is.SameAs(batch.BatchCommands[1]));
+        Assert.That((await Assert.CatchAsync<DbException>(() => batch.ExecuteNonQueryAsync()))!.BatchCommand,
+            Is.SameAs(batch.BatchCommands[1]));
     }
 
     [Test]

@@ -186,7 +186,7 @@ internal sealed class LsmCompactionTests
         Task compaction = engine.CompactAsync(KeyRange.All, stop.Token).AsTask();
         await WaitUntilAsync(() => engine.GetStatistics().CompactionsRunning > 0);
         await stop.CancelAsync();
-        Assert.CatchAsync<OperationCanceledException>(async () => await compaction.WaitAsync(s_patience));
+        await Assert.CatchAsync<OperationCanceledException>(async () => await compaction.WaitAsync(s_patience));
         await FillAsync(engine, 3000, 50);
         Assert.That(await engine.GetAsync(Key(3020)), Is.Not.Null);
     }
@@ -197,7 +197,7 @@ internal sealed class LsmCompactionTests
         using StorageResources resources = new();
         await using ILsmEngine engine = (ILsmEngine)await OpenAsync(resources, TinyLsm.Options);
         await FillAsync(engine, 0, 300);
-        Assert.ThrowsAsync<NotSupportedException>(async () => await engine.CompactAsync(KeyRange.All, new Reports { Throws = true }));
+        await Assert.ThrowsAsync<NotSupportedException>(async () => await engine.CompactAsync(KeyRange.All, new Reports { Throws = true }));
         await engine.CompactAsync();
         await FillAsync(engine, 0, 300);
     }

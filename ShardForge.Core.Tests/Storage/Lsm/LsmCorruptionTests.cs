@@ -77,7 +77,8 @@ internal sealed class LsmCorruptionTests
             newer[name][at] = 9;
             BitConverter.TryWriteBytes(newer[name].AsSpan(crcAt), Crc32C.Compute(newer[name].AsSpan(0, crcAt)));
             InMemoryFileSystem fileSystem = Fill(newer);
-            ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(async () => await OpenAsync(fileSystem, resources));
+            ConfigurationException? error =
+                await Assert.ThrowsAsync<ConfigurationException>(async () => await OpenAsync(fileSystem, resources));
             Assert.That(error!.Setting, Is.EqualTo("DataDirectory"));
             Assert.That(Take(fileSystem).Where(file => file.Key != "LOCK"), Is.EquivalentTo(newer.Where(file => file.Key != "LOCK")));
         }

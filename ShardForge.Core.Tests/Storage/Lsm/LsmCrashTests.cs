@@ -139,7 +139,7 @@ internal sealed class LsmCrashTests
         files.FailWhen(
             static operation => operation.Kind == FileOperationKind.Write && operation.Path.EndsWith(".log", StringComparison.Ordinal),
             FileFault.DiskFull);
-        Assert.ThrowsAsync<OverloadedException>(async () => await engine.PutAsync("b"u8.ToArray(), new byte[200]));
+        await Assert.ThrowsAsync<OverloadedException>(async () => await engine.PutAsync("b"u8.ToArray(), new byte[200]));
         files.EndProcess();
         await using IStorageEngine reopened = await TinyLsm.Factory.OpenAsync(context);
         Assert.That(await reopened.GetAsync("a"u8.ToArray()), Is.Not.Null);
@@ -159,7 +159,7 @@ internal sealed class LsmCrashTests
             files.FailWhen(
                 static operation => operation.Kind == FileOperationKind.Flush
                 && operation.Path.Contains("MANIFEST", StringComparison.Ordinal));
-            Assert.ThrowsAsync<ShardForgeException>(async () => await engine.FlushAsync());
+            await Assert.ThrowsAsync<ShardForgeException>(async () => await engine.FlushAsync());
         }
 
         byte[]? found;
@@ -209,8 +209,8 @@ internal sealed class LsmCrashTests
             new StorageEngineContext { Directory = "/db", FileSystem = files });
         await engine.PutAsync("a"u8.ToArray(), "1"u8.ToArray());
         files.FailWhen(static operation => operation.Kind == FileOperationKind.Flush);
-        Assert.ThrowsAsync<OutcomeUnknownException>(async () => await engine.PutAsync("b"u8.ToArray(), "2"u8.ToArray()));
-        ShardForgeException? refused = Assert.ThrowsAsync<ShardForgeException>(
+        await Assert.ThrowsAsync<OutcomeUnknownException>(async () => await engine.PutAsync("b"u8.ToArray(), "2"u8.ToArray()));
+        ShardForgeException? refused = await Assert.ThrowsAsync<ShardForgeException>(
             async () => await engine.PutAsync("c"u8.ToArray(), "3"u8.ToArray()));
         Assert.That(refused!.IsTransient, Is.False);
         Assert.That(refused.Message, Does.Contain("fails (planned)"));

@@ -108,8 +108,8 @@ internal sealed class LsmEngineTests
 
         // Corrupt the batch, so that the write fails halfway as if memory had run out.
         MemoryMarshal.AsMemory(batch.EncodedMemory).Span[second] = 99;
-        Assert.ThrowsAsync<OutcomeUnknownException>(async () => await engine.WriteAsync(batch, StorageDurability.Buffered));
-        Assert.ThrowsAsync<ShardForgeException>(async () => await engine.PutAsync("after"u8.ToArray(), new byte[1]));
+        await Assert.ThrowsAsync<OutcomeUnknownException>(async () => await engine.WriteAsync(batch, StorageDurability.Buffered));
+        await Assert.ThrowsAsync<ShardForgeException>(async () => await engine.PutAsync("after"u8.ToArray(), new byte[1]));
         Assert.That(await engine.GetAsync("first"u8.ToArray()), Is.Null);
         Assert.That(await engine.GetAsync("before"u8.ToArray()), Is.Not.Null);
     }

@@ -58,7 +58,7 @@ internal sealed class LsmIngestTests
         await transaction.PutAsync(Key(5), new byte[1]);
         await engine.IngestAsync([Table(0, 10, "in")]);
         Assert.That(await transaction.GetAsync(Key(4)), Is.Null);
-        Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.CommitAsync());
+        await Assert.ThrowsAsync<TransactionConflictException>(async () => await transaction.CommitAsync());
     }
 
     [Test]
@@ -88,10 +88,10 @@ internal sealed class LsmIngestTests
         string good = Table(0, 10, "in"), damaged = Table(20, 30, "in");
         using (IFile file = _files.Open(damaged, FileOpenMode.ReadWrite))
             file.Write([0xFF, 0xFE, 0xFD], 30);
-        Assert.ThrowsAsync<ArgumentException>(async () => await engine.IngestAsync([good, Table(9, 12, "in")]));
-        Assert.ThrowsAsync<ArgumentException>(async () => await engine.IngestAsync([good, own]));
-        Assert.ThrowsAsync<ArgumentException>(async () => await engine.IngestAsync(["/out/missing.sst"]));
-        Assert.ThrowsAsync<CorruptionException>(async () => await engine.IngestAsync([good, damaged]));
+        await Assert.ThrowsAsync<ArgumentException>(async () => await engine.IngestAsync([good, Table(9, 12, "in")]));
+        await Assert.ThrowsAsync<ArgumentException>(async () => await engine.IngestAsync([good, own]));
+        await Assert.ThrowsAsync<ArgumentException>(async () => await engine.IngestAsync(["/out/missing.sst"]));
+        await Assert.ThrowsAsync<CorruptionException>(async () => await engine.IngestAsync([good, damaged]));
         Assert.That(await engine.GetAsync(Key(5)), Is.Null);
         await engine.IngestAsync([good]);
         Assert.That(await engine.GetAsync(Key(5)), Is.Not.Null);

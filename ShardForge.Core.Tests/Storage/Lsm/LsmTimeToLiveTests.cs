@@ -85,7 +85,7 @@ internal sealed class LsmTimeToLiveTests
         Assert.That(await engine.GetAsync(Key(1)), Is.EqualTo(new byte[3]));
         _time.Advance(TimeSpan.FromMinutes(2));
         Assert.That(await engine.GetAsync(Key(1)), Is.Null);
-        Assert.ThrowsAsync<ArgumentException>(async () => await engine.IngestAsync(["/out/2.sst"]));
+        await Assert.ThrowsAsync<ArgumentException>(async () => await engine.IngestAsync(["/out/2.sst"]));
     }
 
     [Test]
@@ -93,13 +93,14 @@ internal sealed class LsmTimeToLiveTests
     {
         await using (IStorageEngine engine = await OpenAsync())
             await engine.PutAsync(Key(1), new byte[3]);
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(async () => await TinyLsm.Factory.OpenAsync(Context));
+        ConfigurationException? error =
+            await Assert.ThrowsAsync<ConfigurationException>(async () => await TinyLsm.Factory.OpenAsync(Context));
         Assert.That(error!.Setting, Is.EqualTo("StorageEngine"));
         Assert.That((await StorageEngines.VerifyAsync(Context)).IsIntact);
         await StorageEngines.RepairAsync(Context, "/repaired");
         await using (IStorageEngine engine = await StorageEngines.Lsm(s_options).OpenAsync(Context with { Directory = "/repaired" }))
             Assert.That(await engine.GetAsync(Key(1)), Is.EqualTo(new byte[3]));
-        error = Assert.ThrowsAsync<ConfigurationException>(
+        error = await Assert.ThrowsAsync<ConfigurationException>(
             async () => await StorageEngines.Lsm(s_options).OpenAsync(Context with { VersionSuffixBytes = 8, WriteAheadLog = false }));
         Assert.That(error!.Setting, Is.EqualTo("LsmOptions.TimeToLive"));
         Assert.Throws<ConfigurationException>(() => StorageEngines.Lsm(new LsmOptions { TimeToLive = TimeSpan.Zero }));

@@ -132,14 +132,14 @@ internal sealed class LsmVerifyTests
     public async Task Only_a_closed_directory_of_this_engine_is_verified()
     {
         InMemoryFileSystem files = new();
-        Assert.ThrowsAsync<ConfigurationException>(async () => await StorageEngines.VerifyAsync(Context(files)));
+        await Assert.ThrowsAsync<ConfigurationException>(async () => await StorageEngines.VerifyAsync(Context(files)));
         await using (await TinyLsm.Factory.OpenAsync(Context(files)))
-            Assert.ThrowsAsync<ConfigurationException>(async () => await StorageEngines.VerifyAsync(Context(files)));
+            await Assert.ThrowsAsync<ConfigurationException>(async () => await StorageEngines.VerifyAsync(Context(files)));
         await using (await StorageEngines.InMemory().OpenAsync(Context(files) with { Directory = "/other" })) { }
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(
             async () => await StorageEngines.RepairAsync(Context(files) with { Directory = "/other" }, Target));
         Assert.That(error!.Setting, Is.EqualTo("StorageEngine"));
-        Assert.ThrowsAsync<ArgumentException>(async () => await StorageEngines.RepairAsync(Context(files), "/other"));
+        await Assert.ThrowsAsync<ArgumentException>(async () => await StorageEngines.RepairAsync(Context(files), "/other"));
         Assert.That((await StorageEngines.VerifyAsync(Context(files))).IsIntact);
     }
 

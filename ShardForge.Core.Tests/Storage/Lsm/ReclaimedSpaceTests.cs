@@ -123,7 +123,7 @@ public sealed class ReclaimedSpaceTests
         }, static _ => { }, default);
         Assert.That(ranges.Select(static range => range.Replaced), Is.EqualTo(new[] { 1, 2, 3 }));
         Assert.That(ranges.Sum(static range => range.Bytes), Is.EqualTo(bytes));
-        Assert.That(before, Has.Length.EqualTo(4).And.None.Matches<string>(lsm.Files.FileExists));
+        Assert.That(before, Has.Length.EqualTo(4).And.None.Matches<string>(lsm.Files.FileExists!));
     }
 
     [TestCase("A read of the replica is under way")]

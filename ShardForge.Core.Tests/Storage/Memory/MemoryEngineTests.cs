@@ -67,7 +67,7 @@ internal sealed class MemoryEngineTests
         {
             await engine.WriteAsync(Next(0));
             files.FailWhen(static operation => operation.Kind == FileOperationKind.Flush);
-            Assert.ThrowsAsync<OutcomeUnknownException>(async () => await engine.WriteAsync(Next(1)));
+            await Assert.ThrowsAsync<OutcomeUnknownException>(async () => await engine.WriteAsync(Next(1)));
         }
 
         int found;
@@ -224,7 +224,7 @@ internal sealed class MemoryEngineTests
             {
                 InMemoryFileSystem damaged = Copy(files);
                 Flip(damaged, name, at);
-                CorruptionException? error = Assert.ThrowsAsync<CorruptionException>(
+                CorruptionException? error = await Assert.ThrowsAsync<CorruptionException>(
                     async () => await (await OpenAsync(damaged, log: true)).DisposeAsync(), $"{name}, byte {at}");
                 Assert.That(error!.Path, Does.EndWith(name));
             }
@@ -238,7 +238,7 @@ internal sealed class MemoryEngineTests
         await using (IStorageEngine engine = await OpenAsync(files, log: true))
             await engine.WriteAsync(Next(0), StorageDurability.Flushed);
         files.Delete($"{Folder}/{name}");
-        Assert.ThrowsAsync<CorruptionException>(async () => await (await OpenAsync(files, log: true)).DisposeAsync());
+        await Assert.ThrowsAsync<CorruptionException>(async () => await (await OpenAsync(files, log: true)).DisposeAsync());
     }
 
     [Test]
@@ -271,7 +271,7 @@ internal sealed class MemoryEngineTests
             if (operation.Kind == FileOperationKind.Write && operation.Path.StartsWith("/copy", StringComparison.Ordinal))
                 stop.Cancel();
         };
-        Assert.CatchAsync<OperationCanceledException>(async () => await engine.CheckpointAsync("/copy", stop.Token));
+        await Assert.CatchAsync<OperationCanceledException>(async () => await engine.CheckpointAsync("/copy", stop.Token));
         files.BeforeOperation = null;
         Assert.That(files.DirectoryExists("/copy"), Is.False);
         await engine.CheckpointAsync("/copy");
@@ -286,7 +286,7 @@ internal sealed class MemoryEngineTests
             for (int number = 0; number < 400; number++)
                 await engine.WriteAsync(Next(number));
             files.CapacityBytes = 12_000;
-            Assert.That(Assert.ThrowsAsync<OverloadedException>(async () => await engine.FlushAsync())!.IsTransient, Is.True);
+            Assert.That((await Assert.ThrowsAsync<OverloadedException>(async () => await engine.FlushAsync()))!.IsTransient, Is.True);
             Assert.That(files.ListFiles(Folder).Select(Path.GetFileName), Does.Not.Contain("image.new"), "what is half-done takes room");
             await engine.WriteAsync(Next(400));
             files.CapacityBytes = long.MaxValue;

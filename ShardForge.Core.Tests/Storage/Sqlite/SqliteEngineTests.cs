@@ -114,11 +114,11 @@ internal sealed class SqliteEngineTests
     {
         await FillAsync();
         await File.WriteAllBytesAsync(DatabasePath, []);
-        Assert.That(Assert.ThrowsAsync<CorruptionException>(OpenAndCloseAsync)!.Path, Does.EndWith("data.db"));
+        Assert.That((await Assert.ThrowsAsync<CorruptionException>(OpenAndCloseAsync))!.Path, Does.EndWith("data.db"));
         await File.WriteAllBytesAsync(DatabasePath, new byte[8192]);
-        Assert.ThrowsAsync<CorruptionException>(OpenAndCloseAsync);
+        await Assert.ThrowsAsync<CorruptionException>(OpenAndCloseAsync);
         File.Delete(DatabasePath);
-        Assert.ThrowsAsync<CorruptionException>(OpenAndCloseAsync);
+        await Assert.ThrowsAsync<CorruptionException>(OpenAndCloseAsync);
         Assert.That(File.Exists(DatabasePath), Is.False);
     }
 
@@ -133,7 +133,7 @@ internal sealed class SqliteEngineTests
             (mark == "user_version" ? newer : foreign).ExecuteNonQuery();
         }
 
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(OpenAndCloseAsync);
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(OpenAndCloseAsync);
         Assert.That(error!.Setting, Is.EqualTo(mark == "user_version" ? "DataDirectory" : "StorageEngine"));
     }
 
@@ -170,7 +170,7 @@ internal sealed class SqliteEngineTests
             if (at < flushedBytes)
             {
                 Assert.That(
-                    Assert.ThrowsAsync<CorruptionException>(() => OpenAndCloseAsync(after), $"byte {at}")!.Path,
+                    (await Assert.ThrowsAsync<CorruptionException>(() => OpenAndCloseAsync(after), $"byte {at}"))!.Path,
                     Does.EndWith("data.db-wal"));
                 continue;
             }
@@ -181,7 +181,7 @@ internal sealed class SqliteEngineTests
         }
 
         File.Delete(Path.Combine(whole, "data.db-wal"));
-        Assert.ThrowsAsync<CorruptionException>(() => OpenAndCloseAsync(whole));
+        await Assert.ThrowsAsync<CorruptionException>(() => OpenAndCloseAsync(whole));
     }
 
     [Category("Slow")]
@@ -276,7 +276,7 @@ internal sealed class SqliteEngineTests
         StorageBatch large = new();
         for (int number = 1; number < 40; number++)
             large.Put(Key(number), new byte[50_000]);
-        Assert.That(Assert.ThrowsAsync<ShardForgeException>(async () => await engine.WriteAsync(large))!.IsTransient, Is.True);
+        Assert.That((await Assert.ThrowsAsync<ShardForgeException>(async () => await engine.WriteAsync(large)))!.IsTransient, Is.True);
         for (int number = 1; number < 4; number++)
         {
             await engine.WriteAsync(Put(number));
@@ -292,7 +292,8 @@ internal sealed class SqliteEngineTests
         await using IStorageEngine engine = await StorageEngines.Sqlite(new SqliteOptions { DatabaseBytesMax = 1024 * 1024 }).OpenAsync(Folder);
         await using IStorageTransaction open = await engine.BeginTransactionAsync();
         Assert.That(
-            Assert.ThrowsAsync<ShardForgeException>(async () => await engine.PutAsync(Key(0), new byte[2 * 1024 * 1024]))!.IsTransient,
+            (await Assert.ThrowsAsync<ShardForgeException>(async () =>
+                await engine.PutAsync(Key(0), new byte[2 * 1024 * 1024])))!.IsTransient,
             Is.True);
         await using IStorageTransaction next = await engine.BeginTransactionAsync();
         await next.PutAsync(Key(0), Value(0));
@@ -313,9 +314,10 @@ internal sealed class SqliteEngineTests
                 && operation.Path.EndsWith("data.promise", StringComparison.Ordinal));
             for (int attempt = 0; attempt < 2; attempt++)
                 Assert.That(
-                    Assert.ThrowsAsync<ShardForgeException>(async () => await engine.FlushAsync(), $"attempt {attempt}")!.IsTransient,
+                    (await Assert.ThrowsAsync<ShardForgeException>(async () =>
+                        await engine.FlushAsync(), $"attempt {attempt}"))!.IsTransient,
                     Is.False);
-            Assert.ThrowsAsync<ShardForgeException>(async () => await engine.CompactAsync());
+            await Assert.ThrowsAsync<ShardForgeException>(async () => await engine.CompactAsync());
             Assert.That(await engine.GetAsync(Key(0)), Is.EqualTo(Value(0)));
         }
 
@@ -377,7 +379,7 @@ internal sealed class SqliteEngineTests
     public async Task Engines_refuse_each_others_directories()
     {
         await FillAsync();
-        ConfigurationException? error = Assert.ThrowsAsync<ConfigurationException>(
+        ConfigurationException? error = await Assert.ThrowsAsync<ConfigurationException>(
             async () => await StorageEngines.InMemory().OpenAsync(Folder));
         Assert.That(error!.Setting, Is.EqualTo("StorageEngine"));
         await OpenAndCloseAsync();

@@ -1,6 +1,6 @@
 # An image that runs `shardforge serve`. See docs/serve.md. Build it in the root of the repository:
 #   docker build -f ShardForge.Core/Extensions/ShardForge.Cli/Dockerfile -t shardforge .
-FROM --platform=$BUILDPLATFORM mcr.microsoft.com/dotnet/sdk:10.0 AS build
+FROM --platform=$BUILDPLATFORM mcr.microsoft.com/dotnet/sdk:11.0 AS build
 ARG TARGETARCH
 WORKDIR /source
 COPY . .
@@ -9,7 +9,7 @@ RUN dotnet publish ShardForge.Core/Extensions/ShardForge.Cli -c Release -a "$TAR
     && mv /out/app/ShardForge.Cli /out/app/shardforge \
     && mkdir /out/data
 
-FROM mcr.microsoft.com/dotnet/aspnet:10.0
+FROM mcr.microsoft.com/dotnet/aspnet:11.0
 COPY --from=build /out/app /app
 
 # A new volume gets the owner of the folder that it covers.

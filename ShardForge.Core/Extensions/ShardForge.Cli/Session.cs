@@ -58,7 +58,7 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
     {
         // Flush the results first, to keep the order when both streams go to one terminal.
         await console.Output.FlushAsync(CancellationToken.None);
-        await console.Error.WriteLineAsync(message.ToString(CultureInfo.InvariantCulture));
+        await console.Error.WriteLineAsync(message.ToString(CultureInfo.InvariantCulture), CancellationToken.None);
     }
 
     /// <summary>Prints why the command failed. A stack trace is printed only for exceptions that indicate a bug.</summary>
@@ -73,7 +73,7 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
             _ => error.Message,
         };
         await console.TryFlushAsync();
-        await console.Error.WriteLineAsync($"shardforge: {why}");
+        await console.Error.WriteLineAsync($"shardforge: {why}", CancellationToken.None);
     }
 
     public async Task<int> RunAsync(Func<Session, CancellationToken, Task<int>> run, CancellationToken cancellationToken)

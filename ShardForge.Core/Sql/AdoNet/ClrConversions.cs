@@ -25,6 +25,8 @@ internal static class ClrConversions
             (ReadOnlyMemory<float> numbers, _) when type == typeof(float[]) => numbers.ToArray(),
             (Array { Rank: 1 } array, { IsSZArray: true }) => ConvertAll(array, type),
             (string text, _) when type == typeof(char) && text.Length == 1 => text[0],
+            (float number, _) when type == typeof(decimal) => ToDecimal(number, "G7"),
+            (double number, _) when type == typeof(decimal) => ToDecimal(number, "G15"),
             (short or int or long or uint or ulong or float or double or decimal, _) when IsNumber(type) =>
                 System.Convert.ChangeType(value, type, CultureInfo.InvariantCulture),
             _ => throw new InvalidCastException($"A value of type {value.GetType().Name} cannot be read as {type.Name}."),
@@ -46,6 +48,11 @@ internal static class ClrConversions
 
         return converted;
     }
+
+    // The framework's conversion is exact, so 0.1 would become 0.1000000000000000055511151231.
+    private static decimal ToDecimal(double number, string digits) => double.IsFinite(number)
+        ? decimal.Parse(number.ToString(digits, CultureInfo.InvariantCulture), NumberStyles.Float, CultureInfo.InvariantCulture)
+        : throw new OverflowException("A float that is not finite cannot be read as Decimal.");
 
     private static bool IsNumber(Type type) => Type.GetTypeCode(type) is >= TypeCode.SByte and <= TypeCode.Decimal;
 }

@@ -145,12 +145,13 @@ internal static class SessionStatements
     }
 
     // There is no prepared state. But Npgsql prepares every open connection of a scope that has keys, and one that was never used has
-    // nothing to keep. Any other transaction is refused, and ends as in PostgreSQL: Npgsql loses the error if it is still open.
+    // nothing to keep. Npgsql 11 does not even send its BEGIN if it was closed first. Any other transaction is refused, and ends as in
+    // PostgreSQL: Npgsql loses the error if it is still open.
     private static async ValueTask<StatementResult> PrepareAsync(
         SqlSession session, PrepareTransaction prepare, CancellationToken cancellationToken)
     {
         bool isUnused = prepare.IsOfScope && !session.HasChannelWork
-            && session.Transaction is { Status: TransactionStatus.Open, IsImplicit: false, Store: null, Shared: null };
+            && session.Transaction is { Status: not TransactionStatus.Failed, Store: null, Shared: null };
         await EndAsync(session, commits: isUnused, chains: false, cancellationToken).ConfigureAwait(false);
         return isUnused ? Done("PREPARE TRANSACTION")
             : !prepare.IsOfScope ? throw SqlException.NotSupported("PREPARE TRANSACTION", prepare.Position)

@@ -58,7 +58,7 @@ public sealed class ModelTests
         Assert.That(theirs.Version, Is.EqualTo(mine.Version));
         (mine.City, theirs.City) = ("Rome", "Bern");
         await first.SaveChangesAsync();
-        Assert.ThrowsAsync<DbUpdateConcurrencyException>(() => second.SaveChangesAsync());
+        await Assert.ThrowsAsync<DbUpdateConcurrencyException>(() => second.SaveChangesAsync());
         await second.Entry(theirs).ReloadAsync();
         Assert.That((theirs.City, theirs.Version), Is.EqualTo(("Rome", mine.Version)));
         second.Remove(theirs);
@@ -93,7 +93,8 @@ public sealed class ModelTests
         db.Customers.Local.First().Profile.Level = 9;
         await db.SaveChangesAsync();
         db.AddRange(new Customer { Name = "new" }, new Customer { Name = "Bob" });
-        PostgresException error = (PostgresException)Assert.ThrowsAsync<DbUpdateException>(() => db.SaveChangesAsync())!.InnerException!;
+        PostgresException error =
+            (PostgresException)(await Assert.ThrowsAsync<DbUpdateException>(() => db.SaveChangesAsync()))!.InnerException!;
         return string.Join('\n', error.SqlState, error.ConstraintName, error.Detail,
             await db.Customers.Where(c => c.Orders.Count > 2).ExecuteDeleteAsync(), await db.Orders.CountAsync(),
             await db.Customers.CountAsync(), await db.Customers.MaxAsync(c => c.Profile.Level));

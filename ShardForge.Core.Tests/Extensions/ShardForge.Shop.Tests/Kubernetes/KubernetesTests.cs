@@ -185,7 +185,7 @@ public sealed class KubernetesTests
         await Pod.UntilAsync(async () => await CountRefusalsAsync() > refusals || pods.Except(await UidsAsync("pods")).Any());
         await _traffic.ProceedAsync();
         Assert.That(await _cluster.ListAsync($"{ControlPlane.Core}/pods?labelSelector=role%3Dstorage"),
-            Has.None.Matches<JsonNode>(static pod => pod["metadata"]!["deletionTimestamp"] is not null));
+            Has.None.Matches<JsonNode>(static pod => pod!["metadata"]!["deletionTimestamp"] is not null));
         Assert.That(pods, Is.SubsetOf(await UidsAsync("pods")));
     }
 

@@ -116,7 +116,7 @@ internal static class ActionCommands
         await session.TellAsync($"{planned.Text}");
         if (!planned.IsPossible)
             return false;
-        await session.Console.Error.WriteAsync("This cannot be undone. Continue? [y/N] ");
+        await session.Console.Error.WriteAsync("This cannot be undone. Continue? [y/N] ", cancellationToken);
         using StreamReader input = new(session.Console.Input, leaveOpen: true);
         return (await input.ReadLineAsync(cancellationToken))?.Trim() is "y" or "Y" or "yes";
     }

@@ -30,11 +30,11 @@ internal static class ExportCommand
             if (session.Get(mark))
                 await output.WriteAsync('\uFEFF');
             if (isCsv)
-                await output.WriteAsync("key,value\r\n");
+                await output.WriteAsync("key,value\r\n", token);
             long count = 0, expiring = 0;
             await foreach (ScanEntry entry in target.ScanAsync(session.Get(prefix), new ScanOptions { At = session.Get(at) }, token))
             {
-                await output.WriteAsync(isCsv ? Row(entry) : JsonSerializer.Serialize(Entry.Of(entry), CliJson.Plain.Entry) + "\n");
+                await output.WriteAsync(isCsv ? Row(entry) : JsonSerializer.Serialize(Entry.Of(entry), CliJson.Plain.Entry) + "\n", token);
                 count++;
                 expiring += entry.ExpiresAt is null ? 0 : 1;
             }

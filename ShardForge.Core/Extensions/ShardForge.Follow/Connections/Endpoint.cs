@@ -205,7 +205,6 @@ internal sealed partial class Endpoint
             Options = $"{_settings.Options} {NoLimits} {options}",
             TargetSessionAttributes = null,
             Pooling = false,
-            Multiplexing = false,
             Enlist = false,
             MaxAutoPrepare = 0,
             CommandTimeout = 0,

@@ -1,6 +1,7 @@
 using System.Globalization;
 using System.Security.Cryptography;
 using System.Text;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Unicode;
 
 namespace ShardForge.Sql.Catalog.Security;
@@ -33,18 +34,12 @@ internal sealed record PasswordVerifier(int Iterations, byte[] Salt, byte[] Stor
         if (parts.Length != 5 || parts[0] != Mechanism
             || !int.TryParse(parts[1], NumberStyles.None, CultureInfo.InvariantCulture, out int count))
             return null;
-        byte[]? salt = Decode(parts[2]);
-        byte[]? storedKey = Decode(parts[3]);
-        byte[]? serverKey = Decode(parts[4]);
+        byte[]? salt = Base64Text.TryDecode(parts[2]);
+        byte[]? storedKey = Base64Text.TryDecode(parts[3]);
+        byte[]? serverKey = Base64Text.TryDecode(parts[4]);
         return count > 0 && salt is { Length: > 0 } && storedKey?.Length == SHA256.HashSizeInBytes
             && serverKey?.Length == SHA256.HashSizeInBytes
             ? new PasswordVerifier(count, salt, storedKey, serverKey) : null;
-    }
-
-    private static byte[]? Decode(string text)
-    {
-        byte[] bytes = new byte[text.Length];
-        return Convert.TryFromBase64String(text, bytes, out int length) ? bytes[..length] : null;
     }
 
     public override string ToString() => string.Create(CultureInfo.InvariantCulture,

@@ -278,7 +278,7 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
     /// <summary>Qualifies a built-in function if the search path has one of its name before <c>pg_catalog</c>.</summary>
     private string NameOfBuiltIn(string name) => context.SearchPath.Contains(SystemRelation.PgCatalog, StringComparer.Ordinal)
         && context.Server?.Catalog.Defined
-            .FindRoutines(name, [.. context.SearchPath.TakeWhile(static schema => schema != SystemRelation.PgCatalog)]).Any() == true
+            .FindRoutines(name, [.. context.SearchPath.TakeWhile(static schema => schema != SystemRelation.PgCatalog)]).Count > 0
         ? $"{SystemRelation.PgCatalog}.{Identifiers.Quote(name)}" : Identifiers.Quote(name);
 
     // A restored definition sees all extensions, so a built-in operator needs its schema if one of theirs fits its operands exactly.

@@ -184,13 +184,8 @@ internal static class ByteFunctions
 
     private static SqlException UnknownEncoding(string name) => new(SqlState.InvalidParameterValue, $"unrecognized encoding: \"{name}\"");
 
-    private static byte[] DecodeBase64(string text)
-    {
-        byte[] bytes = new byte[text.Length];
-        return Convert.TryFromBase64String(text, bytes, out int written)
-            ? bytes[..written]
-            : throw new SqlException(SqlState.InvalidParameterValue, "invalid base64 end sequence");
-    }
+    private static byte[] DecodeBase64(string text) =>
+        Base64Text.TryDecode(text) ?? throw new SqlException(SqlState.InvalidParameterValue, "invalid base64 end sequence");
 
     // ---- hashes
 
