@@ -36,8 +36,30 @@ public sealed class BlockSampleTests
         Assert.That(cells, Has.Length.InRange(3_600, 4_000));
         Assert.That(cells.Zip(cells.Skip(1)).Count(static pair => pair.First.End.Span.SequenceCompareTo(pair.Second.Start.Span) > 0),
             Is.Zero);
+    }
 
-        static byte[] KeyOf(int number) => [(byte)(number >> 16), (byte)(number >> 8), (byte)number];
+    [TestCase(64_000, 1)]
+    [TestCase(64_000, 2)]
+    [TestCase(8_000, 1)]
+    [TestCase(1_000, 1)]
+    public async Task Cells_stand_for_all_keys_although_their_number_changes_between_requests(int laterCells, int requestsBefore)
+    {
+        const int Keys = 640_000;
+        int requests = 0;
+        BlockSample? sample = await BlockSample.DrawAsync([], [(0, SlotRange.All), (1, SlotRange.All)], request =>
+        {
+            int cells = request.Shard == 1 && requests++ >= requestsBefore ? laterCells : 32_000, width = Keys / cells;
+            Random random = new(request.Seed);
+            return Task.FromResult<CellAnswer?>(new(cells, [.. Enumerable.Range(0, request.Count)
+                .Select(_ => width * random.Next(cells)).Order().Select(start => new[] { KeyOf(start), KeyOf(start + width) })]));
+        }, new Random(1));
+        double scale = (double)sample!.CellCount / sample.Cells.Count;
+        Assert.That(scale * sample.Cells.Sum(static cell => NumberOf(cell.Keys.End.Span) - NumberOf(cell.Keys.Start.Span)),
+            Is.EqualTo(2 * Keys).Within(4).Percent);
+        Assert.That(scale * sample.Cells.Where(static cell => NumberOf(cell.Keys.Start.Span) < Keys / 2)
+            .Sum(static cell => NumberOf(cell.Keys.End.Span) - NumberOf(cell.Keys.Start.Span)), Is.EqualTo(Keys).Within(20).Percent);
+
+        static int NumberOf(ReadOnlySpan<byte> key) => (key[0] << 16) | (key[1] << 8) | key[2];
     }
 
     [TestCase(1, false)]
@@ -95,4 +117,6 @@ public sealed class BlockSampleTests
         async Task RequireRowsAsync(int count) => Assert.That(await NumberAsync("select reltuples from pg_class where relname = 't'"),
             Is.EqualTo(count).Within(15).Percent);
     }
+
+    private static byte[] KeyOf(int number) => [(byte)(number >> 16), (byte)(number >> 8), (byte)number];
 }

@@ -38,16 +38,24 @@ internal sealed record BlockSample(long CellCount, List<PlacedRange> Cells)
             return null;
         double share = Math.Min(1.0 / DrawnOneIn, (double)DrawnMax / total);
         List<PlacedRange> cells = [];
+        int drawnCount = 0;
         foreach (((int shard, SlotRange slots), CellAnswer? size) in shards.Zip(sizes))
         {
+            // Flushes and publishing change the number of cells. So what is left to draw is a share of the shard, and not a count.
             List<byte[][]> drawn = [];
-            for (int left = (int)((size!.CellCount * share) + random.NextDouble()); left > 0; left -= DrawnAtOnce)
+            (long cellCount, double left, double rounding) = (size!.CellCount, share, random.NextDouble());
+            while (CountLeft() > 0)
             {
-                CellRequest request = new(shard, prefix, Math.Min(left, DrawnAtOnce), (int)(random.NextDouble() * int.MaxValue));
+                CellRequest request = new(shard, prefix, Math.Min(CountLeft(), DrawnAtOnce), (int)(random.NextDouble() * int.MaxValue));
                 if (await ask(request).ConfigureAwait(false) is not { } answer)
                     return null;
-                drawn.AddRange(answer.Drawn);
+                cellCount = answer.CellCount;
+                byte[][][] kept = [.. answer.Drawn.OrderBy(_ => random.NextDouble()).Take(CountLeft())];
+                drawn.AddRange(kept);
+                left -= (double)kept.Length / cellCount;
             }
+
+            drawnCount += drawn.Count;
 
             // A flush between two requests moves the bounds, so cells can overlap. A row that was read twice would look like a duplicate.
             byte[] reached = [];
@@ -59,9 +67,11 @@ internal sealed record BlockSample(long CellCount, List<PlacedRange> Cells)
                 cells.Add(new PlacedRange(KeyRange.Between(cell[0], cell[1]), slots));
                 reached = cell[1];
             }
+
+            int CountLeft() => (int)((left * cellCount) + rounding);
         }
 
-        return new BlockSample(total, [.. cells.OrderBy(_ => random.NextDouble())]);
+        return new BlockSample((long)(drawnCount / share), [.. cells.OrderBy(_ => random.NextDouble())]);
     }
 
     /// <summary>Draws from this node's replica. Returns null if there is none, or its engine cannot do that.</summary>
