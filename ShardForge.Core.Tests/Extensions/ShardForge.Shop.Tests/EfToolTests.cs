@@ -58,6 +58,7 @@ public sealed class EfToolTests
             WorkingDirectory = AppContext.BaseDirectory,
             UseShellExecute = false,
             RedirectStandardOutput = true,
+            RedirectStandardError = true,
             Environment =
             {
                 ["ShardForge__NodeId"] = "dev",
@@ -67,7 +68,7 @@ public sealed class EfToolTests
         })!;
         using CancellationTokenSource limit = new(TimeSpan.FromMinutes(3));
         await using CancellationTokenRegistration killing = limit.Token.Register(tool.Kill);
-        string said = await tool.StandardOutput.ReadToEndAsync();
+        string said = string.Concat(await Task.WhenAll(tool.StandardOutput.ReadToEndAsync(), tool.StandardError.ReadToEndAsync()));
         await tool.WaitForExitAsync();
         Assert.That(tool.ExitCode, Is.Zero, said);
         return said;

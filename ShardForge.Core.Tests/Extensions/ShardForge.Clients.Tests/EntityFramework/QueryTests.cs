@@ -67,7 +67,8 @@ public sealed class QueryTests
         ["parts of times"] = db => db.Orders.Select(o => new { o.Placed.Month, o.Placed.Hour, o.Placed.DayOfWeek, o.Placed.Date }),
         ["time arithmetic"] = db => db.Orders.Select(o => new { A = o.Placed.AddDays(o.Count) + o.Delay, B = o.Placed - Shop.Opening }),
         ["intervals"] = db => db.Orders.Where(o => o.Delay > TimeSpan.FromHours(1)).Select(o => o.Delay.TotalMinutes),
-        ["dates"] = db => db.Customers.Where(c => c.Born.Year > 1980).Select(c => new { A = c.Born.AddMonths(1), c.Born.DayNumber }),
+        ["dates"] = db => db.Customers.Where(c => c.Born.Year > 1980)
+            .Select(c => new { A = c.Born.AddDays(1), c.Born.AddMonths(1).Month, c.Born.DayNumber }),
         ["bytes"] = db => db.Products.Where(p => p.Picture!.Length == 2 && p.Picture[1] > 1),
         ["navigation"] = db => db.Orders.Where(o => o.Customer.City == city),
         ["include"] = db => db.Customers.Include(c => c.Orders.OrderBy(o => o.Id)),

@@ -213,6 +213,10 @@ internal sealed partial class Endpoint
             WriteBufferSize = 1 << 16,
             ["Server Compatibility Mode"] = "NoTypeLoading",
         };
+
+        // The application may bring Npgsql 11, which lacks this setting.
+        if (settings.ContainsKey("Multiplexing"))
+            settings["Multiplexing"] = false;
         if (_settings.GssEncryptionMode == GssEncryptionMode.Prefer)
             settings.GssEncryptionMode = GssEncryptionMode.Disable;
         for (int tried = 1, at = _preferred; ; tried++, at = (at + 1) % _hosts.Length)
