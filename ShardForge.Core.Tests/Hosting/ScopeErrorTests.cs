@@ -75,6 +75,21 @@ public sealed class ScopeErrorTests(int nodes)
     }
 
     [Test]
+    public async Task A_key_does_not_commit_beside_a_connection_that_has_rolled_back([Values] bool staysOpen)
+    {
+        await using NpgsqlConnection connection = new(Db.ConnectionString);
+        Assert.That(await CommitAsync(async () =>
+        {
+            await connection.OpenAsync();
+            await RunAsync(connection, "insert into log values (1)");
+            await RunAsync(connection, "rollback");
+            await (staysOpen ? Task.CompletedTask : connection.CloseAsync());
+            await Db.PutAsync("cart", "1");
+        }), Is.TypeOf<TransactionAbortedException>());
+        Assert.That((await Db.GetStringAsync("cart"), await Db.RunAsync("table log")), Is.EqualTo(((string?)null, "")));
+    }
+
+    [Test]
     public async Task EnableRetryOnFailure_repeats_a_scope_that_conflicts_on_a_key(
         [Values("add", "put", "delete", "batch")] string write, [Values] bool readsRow)
     {

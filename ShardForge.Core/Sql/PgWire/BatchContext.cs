@@ -21,6 +21,7 @@ internal sealed class BatchContext(SqlSession session, NpgsqlCallers? callers)
         if (callers is not null)
         {
             session.NoteTerm(caller?.Term);
+            session.IsUnusedInScope = session.Engine.Ambient.Enlists && caller is not { IsInOpenScope: true };
             Trace(caller?.Command);
         }
 

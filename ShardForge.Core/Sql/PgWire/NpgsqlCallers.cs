@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
+using System.Runtime.CompilerServices;
 using System.Transactions;
 using ShardForge.Common;
 using ShardForge.Sql.Session;
@@ -8,7 +9,13 @@ using ShardForge.Sql.Session.Ambient;
 namespace ShardForge.Sql.PgWire;
 
 /// <summary>The ambient state with which code in this process has started an Npgsql command.</summary>
-internal sealed record NpgsqlCaller(Activity Command, ScopeEnlistment? Scope, LeaderTerm? Term);
+internal sealed record NpgsqlCaller(Activity Command, ScopeEnlistment? Scope, LeaderTerm? Term)
+{
+    private readonly StrongBox<bool>? _isScopeCompleted = Scope?.IsCompleted;
+
+    /// <summary>Whether the command's scope is still open. This holds after the command too, when <see cref="Scope"/> is null.</summary>
+    public bool IsInOpenScope => _isScopeCompleted is { Value: false };
+}
 
 /// <summary>Tells the connections of the private listener who has sent their commands. Thread-safe.</summary>
 /// <remarks>

@@ -150,11 +150,14 @@ internal static class SessionStatements
     private static async ValueTask<StatementResult> PrepareAsync(
         SqlSession session, PrepareTransaction prepare, CancellationToken cancellationToken)
     {
-        bool isUnused = prepare.IsOfScope && !session.HasChannelWork
+        bool isInBlock = IsInBlock(session.Transaction);
+        bool isUnused = prepare.IsOfScope && !session.HasChannelWork && (isInBlock || session.IsUnusedInScope)
             && session.Transaction is { Status: not TransactionStatus.Failed, Store: null, Shared: null };
         await EndAsync(session, commits: isUnused, chains: false, cancellationToken).ConfigureAwait(false);
         return isUnused ? Done("PREPARE TRANSACTION")
             : !prepare.IsOfScope ? throw SqlException.NotSupported("PREPARE TRANSACTION", prepare.Position)
+            : !isInBlock ? throw new SqlException(SqlState.NoActiveTransaction, "The connection's transaction has ended before its "
+                + "TransactionScope, or Npgsql has not begun it because the connection was closed before its first command.")
             : throw new SqlException(SqlState.FeatureNotSupported, "PREPARE TRANSACTION is not supported, so a TransactionScope can have "
                 + "only one SQL session. Use one connection, or close each before the next is opened. Nothing was written.");
     }

@@ -78,6 +78,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <summary>Whether statements get no span, because a driver in this process sends them for itself.</summary>
     public bool IsUntraced { get; set; }
 
+    /// <summary>Whether Npgsql is known to have sent no command of a TransactionScope that is still open.</summary>
+    public bool IsUnusedInScope { get; set; }
+
     /// <summary>Whether statements go past the admission queue, because they are an administrator's way to a full node.</summary>
     public bool SkipsAdmission { get; set; }
 

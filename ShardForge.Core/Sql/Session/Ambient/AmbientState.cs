@@ -49,7 +49,14 @@ internal sealed partial class AmbientState(SqlEngine engine, bool? enlist)
         ScopeEnlistment scope = new(transaction.Clone(), engine);
         known = _scopes.GetOrAdd(scope.Ambient, scope);
         if (known == scope)
-            scope.Ambient.TransactionCompleted += (_, _) => _scopes.TryRemove(scope.Ambient, out _);
+        {
+            scope.Ambient.TransactionCompleted += (_, _) =>
+            {
+                scope.IsCompleted.Value = true;
+                _scopes.TryRemove(scope.Ambient, out _);
+            };
+        }
+
         return known;
     }
 

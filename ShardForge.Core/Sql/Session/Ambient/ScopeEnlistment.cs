@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using System.Transactions;
 using ShardForge.Common;
 using ShardForge.Sql.Syntax.Tree;
@@ -22,6 +23,9 @@ internal sealed class ScopeEnlistment(Transaction ambient, SqlEngine engine) : I
     private int _connectionCount;
 
     public Transaction Ambient => ambient;
+
+    /// <summary>Whether the ambient transaction has its outcome. Whoever keeps this box does not keep the writes alive.</summary>
+    public StrongBox<bool> IsCompleted { get; } = new();
 
     /// <summary>Whether the transaction has ended, and nothing here uses its session any more.</summary>
     public bool IsOver => Volatile.Read(ref _isOver);
