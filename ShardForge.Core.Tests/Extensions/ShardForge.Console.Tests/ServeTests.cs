@@ -43,7 +43,7 @@ public sealed class ServeTests
 
         await File.WriteAllTextAsync(Path.Combine(_folder, "node.json"), """
             { "ShardForge": { "DataDirectory": "data", "ClusterName": "orders", "NodeId": "overridden", "ListenEndPoint": "127.0.0.1:0",
-              "Postgres": { "AdministratorPassword": "open sesame" } } }
+              "ShardDirectories": [], "StorageNodes": "", "Postgres": { "AdministratorPassword": "open sesame" } } }
             """);
         await using ToolProcess second = new(_folder, $"serve --settings node.json --node-id n1 {FreePorts} --allow-actions");
         await second.WaitUntilReadyAsync();

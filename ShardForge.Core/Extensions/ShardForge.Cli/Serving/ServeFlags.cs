@@ -47,9 +47,14 @@ internal sealed class ServeFlags
     /// <summary>Merges the file, the environment and the flags that have one value.</summary>
     public IConfiguration ReadSettings(Session session)
     {
+        // In the file, an empty string or array is the same as no value.
         ConfigurationBuilder sources = new();
         if (session.Get(_file) is { } file)
-            sources.AddConfiguration(ReadFile(file));
+        {
+            sources.AddInMemoryCollection(ReadFile(file).AsEnumerable()
+                .Select(static each => each.Value is "" ? new(each.Key, null) : each));
+        }
+
         IEnumerable<KeyValuePair<string, string?>> flags = _plain.Select(flag => (flag.Setting, Value: session.Get(flag.Option)))
             .Append((Setting: nameof(ShardForgeConfig.DataDirectory), Value: session.DataDirectory))
             .Where(static flag => flag.Value is not null)
