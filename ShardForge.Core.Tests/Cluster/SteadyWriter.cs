@@ -54,7 +54,7 @@ internal sealed class SteadyWriter : IAsyncDisposable
         for (int writer = 0; writer < _written.Length; writer++)
         {
             for (int i = 0; i < _written[writer]; i++)
-                Assert.That(keys, Does.Contain($"{Key(writer, i)}={i}"), $"node {node}, seed {_cluster.Seed}");
+                Assert.That(keys.Contains($"{Key(writer, i)}={i}"), $"{Key(writer, i)} on node {node}, seed {_cluster.Seed}");
         }
 
         // Point reads use a different code path than the scan.

@@ -6,17 +6,25 @@ namespace ShardForge.Benchmarks.Sql.Servers;
 /// <summary>Finds ports on loopback that nobody listens on.</summary>
 internal static class FreePorts
 {
-    public static int[] Find(int count)
+    // An outgoing connection could take an ephemeral port before its server listens. Those begin at 32,768 or above.
+    private const int First = 10_000, Count = 15_000;
+
+    private static int s_last = Random.Shared.Next(Count);
+
+    public static int[] Find(int count) =>
+        [.. Enumerable.Range(0, Count).Select(static _ => First + (Interlocked.Increment(ref s_last) % Count)).Where(IsFree).Take(count)];
+
+    private static bool IsFree(int port)
     {
-        Socket[] sockets = [.. Enumerable.Range(0, count).Select(static _ => new Socket(SocketType.Stream, ProtocolType.Tcp))];
+        using Socket socket = new(SocketType.Stream, ProtocolType.Tcp);
         try
         {
-            Array.ForEach(sockets, static socket => socket.Bind(new IPEndPoint(IPAddress.Loopback, 0)));
-            return Array.ConvertAll(sockets, static socket => ((IPEndPoint)socket.LocalEndPoint!).Port);
+            socket.Bind(new IPEndPoint(IPAddress.Loopback, port));
+            return true;
         }
-        finally
+        catch (SocketException)
         {
-            Array.ForEach(sockets, static socket => socket.Dispose());
+            return false;
         }
     }
 }
