@@ -21,7 +21,7 @@ public sealed class RuleTests
         Assert.That(switches, Is.Null);
         Assert.That(
             constants!.GetFields(),
-            Is.Not.Empty.And.All.Matches<FieldInfo>(static rule => rule.IsLiteral && true.Equals(rule.GetRawConstantValue())));
+            Is.Not.Empty.And.All.Matches<FieldInfo>(static rule => rule!.IsLiteral && true.Equals(rule.GetRawConstantValue())));
 #endif
     }
 }
