@@ -22,7 +22,7 @@ public sealed partial record ShardForgeConfig
         CheckName(nameof(ClusterName), ClusterName);
         CheckName(nameof(NodeId), NodeId);
         Require(DataDirectory is null || DataDirectory.Trim().Length > 0, nameof(DataDirectory),
-            "is blank; give a path, or null to keep the data in memory");
+            "is blank; give a path, or null with Durable = false to keep the data in memory");
         Require(Members is not null, nameof(Members), "is null; leave it empty for a single node");
         Require(Join is not null, nameof(Join), "is null; leave it empty for a node that does not join");
         Require(PartitionRule is not null, nameof(PartitionRule), "is null; the default is PartitionRule.WholeKey");
@@ -132,6 +132,10 @@ public sealed partial record ShardForgeConfig
 
         static bool IsLabelPart(string? text) => text?.Length <= LabelLengthMax && SettingLists.IsLabelPart(text);
     }
+
+    /// <summary>Throws if the node, whose role is known by now, would lose its data at a stop without having been told to.</summary>
+    internal void ValidateDurability() => Require(DataDirectory is not null || !Durable || Role.IsClient, nameof(DataDirectory),
+        "is not set, so this node would lose its data when it stops. Give it a directory, or set Durable = false for a database in memory");
 
     /// <summary>Throws if these settings cannot form a new cluster.</summary>
     internal void ValidateForming()

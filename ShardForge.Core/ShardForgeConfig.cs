@@ -8,7 +8,7 @@ using ShardForge.Storage;
 
 namespace ShardForge;
 
-/// <summary>The settings with which a node is opened. The defaults give a database of one node, in memory.</summary>
+/// <summary>The settings with which a node is opened. With only a <see cref="DataDirectory"/>, it is a database of one node.</summary>
 /// <remarks>
 /// <para>Some settings are <i>initial</i>: they apply only when a cluster is started for the first time, and the cluster remembers them.
 /// Opening a node later with another value keeps the stored one and logs a warning.</para>
@@ -21,7 +21,7 @@ public sealed partial record ShardForgeConfig
     // This is not the interned literal, so the default can be told from an explicit "node-1", even after a binder has copied it.
     private static readonly string s_defaultNodeId = new("node-1".AsSpan());
 
-    /// <summary>Creates the default settings: one node, in memory.</summary>
+    /// <summary>Creates the default settings.</summary>
     public ShardForgeConfig() => SettingConverters.RegisterForBinder();
 
     /// <summary>
@@ -37,10 +37,16 @@ public sealed partial record ShardForgeConfig
     public string NodeId { get; init; } = s_defaultNodeId;
 
     /// <summary>
-    /// The directory for the node's data, which is created if it is missing. With null, the default, data is kept in memory and lost when
-    /// the node stops.
+    /// The directory for the node's data, which is created if it is missing. Every node but a client node needs one, unless
+    /// <see cref="Durable"/> is false.
     /// </summary>
     public string? DataDirectory { get; init; }
+
+    /// <summary>
+    /// Whether the data has to outlive the node. With false, a node without a <see cref="DataDirectory"/> keeps its data in memory and
+    /// loses it when it stops, which suits tests. A node with a directory always stores its data there. Default true.
+    /// </summary>
+    public bool Durable { get; init; } = true;
 
     /// <summary>
     /// Whether several processes of one user on one machine may open <see cref="DataDirectory"/>, as in an overlapping restart. The first

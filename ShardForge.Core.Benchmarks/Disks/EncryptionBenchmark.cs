@@ -18,7 +18,8 @@ internal static class EncryptionBenchmark
         DirectoryInfo folder = Directory.CreateTempSubdirectory("shardforge-encryption-");
         try
         {
-            ShardForgeConfig config = new() { StorageResources = new StorageResourceOptions { BlockCacheBytes = 2 << 20 } };
+            ShardForgeConfig config =
+                new() { Durable = false, StorageResources = new StorageResourceOptions { BlockCacheBytes = 2 << 20 } };
             await using ShardForgeCluster plain = await ShardForgeCluster.OpenAsync(
                 config with { DataDirectory = Path.Combine(folder.FullName, "plain") });
             await using ShardForgeCluster encrypted = await ShardForgeCluster.OpenAsync(config with

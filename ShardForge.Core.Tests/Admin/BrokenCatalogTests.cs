@@ -106,7 +106,7 @@ public sealed class BrokenCatalogTests
     private static async Task<ShardForgeCluster> OpenBrokenAsync(string setUp, string first, string second)
     {
         ShardForgeCluster db =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
         await db.RunAsync(setUp);
         SortedMap before = await WriteAsync(db, SortedMap.Empty, SortedMap.Empty);
         await db.RunAsync(first);

@@ -23,7 +23,7 @@ public sealed class ConsistencyCheckTests
         insert into t select i, i, i, 1, i from generate_series(1, 600) i
         """;
 
-    private static readonly ShardForgeConfig s_config = new() { ShardCount = 3, OperationTimeout = SqlCalls.Limit };
+    private static readonly ShardForgeConfig s_config = new() { Durable = false, ShardCount = 3, OperationTimeout = SqlCalls.Limit };
 
     [Category("Slow")]
     [Test]

@@ -11,7 +11,7 @@ namespace ShardForge.Tests.Admin;
 [Category("Slow")]
 public sealed class ConsistencyReportTests
 {
-    private static readonly ShardForgeConfig s_config = new() { ShardCount = 1, OperationTimeout = SqlCalls.Limit };
+    private static readonly ShardForgeConfig s_config = new() { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit };
 
     [Test]
     public async Task Every_constraint_of_a_kind_is_checked_and_a_problem_has_its_full_count_and_five_examples()

@@ -38,7 +38,7 @@ public sealed class OverviewTests
     public async Task The_size_of_a_node_includes_data_that_is_not_flushed_yet()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 2, OperationTimeout = Patience });
+            new ShardForgeConfig { Durable = false, ShardCount = 2, OperationTimeout = Patience });
         Random random = new(1);
         for (int i = 0; i < 48; i++)
         {

@@ -11,7 +11,7 @@ public sealed class RecoveryReportTests
     public async Task A_whole_cluster_is_recovered_without_warnings_and_with_each_live_key_once()
     {
         using TempFolder data = new();
-        ShardForgeConfig config = new() { ShardCount = 2, OperationTimeout = SqlCalls.Limit };
+        ShardForgeConfig config = new() { Durable = false, ShardCount = 2, OperationTimeout = SqlCalls.Limit };
         await using (ShardForgeCluster lost = await ShardForgeCluster.OpenAsync(config with { DataDirectory = data }))
         {
             for (int i = 0; i < 12; i++)

@@ -34,7 +34,7 @@ public sealed class RemoteAdminTests
             AdminCertificates = () => [Thumbprint(administrator)],
         };
         await using ShardForgeCluster db =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { NodeId = "n1", ListenEndPoint = s_anyPort, PeerTls = tls });
+            await ShardForgeCluster.OpenAsync(new() { Durable = false, NodeId = "n1", ListenEndPoint = s_anyPort, PeerTls = tls });
         await using AdminConnection admin = await AdminConnection.OpenAsync(
             db.ListenEndPoint!, new PeerTlsOptions { Certificate = () => administrator, TrustedRoots = () => [authority] });
         await admin.WriteAsync(new WriteBatch().Put("a", "1"));
@@ -63,7 +63,7 @@ public sealed class RemoteAdminTests
     public async Task Without_TLS_the_peer_port_allows_no_administration()
     {
         using X509Certificate2 authority = TestCertificates.Authority("a"), administrator = TestCertificates.SignedBy(authority, "admin");
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ListenEndPoint = s_anyPort });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false, ListenEndPoint = s_anyPort });
         PeerTlsOptions tls = new() { Certificate = () => administrator, TrustedRoots = () => [authority] };
         Assert.That(async () => await AdminConnection.OpenAsync(db.ListenEndPoint!, tls), Throws.InstanceOf<ShardForgeException>());
 

@@ -20,7 +20,7 @@ public sealed class StoppedNodeTests
             await db.PutAsync("a", "1");
 
         Dictionary<string, byte[]> before = ReadFiles(folder);
-        await using ShardForgeCluster recovered = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster recovered = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await using (StoppedNode node = StoppedNode.Open(folder))
             await node.RecoverAsync(recovered.Admin);
         Assert.That(await recovered.GetStringAsync("a"), Is.EqualTo("1"));

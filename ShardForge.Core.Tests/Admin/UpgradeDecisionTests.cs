@@ -19,7 +19,7 @@ public sealed class UpgradeDecisionTests
     [Test]
     public async Task Every_older_member_and_client_node_is_named_and_only_a_real_run_without_them_asks_for_the_level()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         ClusterState ready = node.Node.ClusterState with { FeatureLevel = FeatureLevels.Release05 };
         NodeInfo old = ready.Nodes[0] with { NodeId = "old", SupportedFeatureLevel = FeatureLevels.Release05 };
         ClusterState mixed = ready with { Nodes = [.. ready.Nodes, old, old with { NodeId = "removed", IsRemoved = true }] };

@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Admin;
 /// <summary>A new cluster has the newest feature level, and an upgraded one gets it when the user says so (R42).</summary>
 public sealed class UpgradeFinishTests
 {
-    private static ShardForgeConfig Logging => new() { LoggerFactory = NullLoggerFactory.Instance };
+    private static ShardForgeConfig Logging => new() { Durable = false, LoggerFactory = NullLoggerFactory.Instance };
 
     [Test]
     public async Task A_new_cluster_has_nothing_to_finish()

@@ -88,5 +88,5 @@ public sealed class ArchiveBacklogTests
     }
 
     private static Task<ShardForgeCluster> OpenAsync() =>
-        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+        ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
 }

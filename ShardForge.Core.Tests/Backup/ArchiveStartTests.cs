@@ -83,7 +83,7 @@ public sealed class ArchiveStartTests
         [Values("c/archive/tables/", "c/archive/0", "c/known-segments/")] string prefix)
     {
         MemoryStore store = new();
-        ShardForgeConfig config = new() { ShardCount = 2, OperationTimeout = SqlCalls.Limit };
+        ShardForgeConfig config = new() { Durable = false, ShardCount = 2, OperationTimeout = SqlCalls.Limit };
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(config), target = await ShardForgeCluster.OpenAsync(config);
         await db.PutAsync("gone", "1");
         await db.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });

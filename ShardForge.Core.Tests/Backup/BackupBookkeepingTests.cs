@@ -189,7 +189,7 @@ public sealed class BackupBookkeepingTests
     }
 
     private static Task<ShardForgeCluster> OpenAsync() =>
-        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+        ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
 
     private static Task HoldsAsync(ShardForgeCluster db, params string[] holds) => TestData.UntilAsync(
         () => new HistoryHolds(db.Node.Client).All.Select(static hold => $"{hold.Name} {hold.Kind}").ToHashSet().SetEquals(holds),

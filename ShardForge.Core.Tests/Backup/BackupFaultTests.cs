@@ -51,7 +51,7 @@ public sealed class BackupFaultTests
         Assert.That((await Backups.VerifyAsync(store, "c", BackupCheck.Restore)).Problems, Is.Empty);
         foreach (BackupInfo backup in made)
         {
-            await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
+            await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 3 });
             await target.RestoreAsync(store, new RestoreOptions { Chain = "c", AtTimestamp = backup.Timestamp });
             int sum = 0, count = 0;
             await foreach ((_, string balance) in target.ScanStringsAsync())
@@ -66,7 +66,7 @@ public sealed class BackupFaultTests
     {
         Random random = NewRandom();
         MemoryStore store = new();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         Dictionary<string, string> expected = [];
         int failures = 0;
         store.Writing = (name, bytes) =>
@@ -99,7 +99,7 @@ public sealed class BackupFaultTests
         Random random = NewRandom();
         MemoryStore store = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 2, HistoryWindow = TimeSpan.FromSeconds(1) });
+            new ShardForgeConfig { Durable = false, ShardCount = 2, HistoryWindow = TimeSpan.FromSeconds(1) });
         Dictionary<string, string> expected = [];
         for (int round = 0; round < 4 * Rounds; round++)
         {
@@ -284,7 +284,7 @@ public sealed class BackupFaultTests
     private static async Task AssertRestoresAsync(
         IObjectStore store, string chain, Dictionary<string, string> expected, Timestamp? at = null)
     {
-        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await target.RestoreAsync(store, new RestoreOptions { Chain = chain, AtTimestamp = at });
         Dictionary<string, string> read = [];
         await foreach ((string key, string value) in target.ScanStringsAsync())

@@ -14,7 +14,7 @@ public sealed class BackupTests
     /// <summary>The engine of the tests that name none. The tests of an add-on engine set it.</summary>
     internal IStorageEngineFactory Engine { get; init; } = StorageEngines.Lsm();
 
-    private ShardForgeConfig Config => new() { StorageEngine = Engine };
+    private ShardForgeConfig Config => new() { Durable = false, StorageEngine = Engine };
 
     [Category("Slow")]
     [Test]
@@ -38,7 +38,7 @@ public sealed class BackupTests
 
         Assert.That((made.IsFull, made.Keys), Is.EqualTo((true, (long)expected.Count)));
         await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 3, StorageEngine = StorageEngines.InMemory() });
+            new ShardForgeConfig { Durable = false, ShardCount = 3, StorageEngine = StorageEngines.InMemory() });
         RestoreInfo restored = await target.RestoreAsync(store, new RestoreOptions { Chain = "nightly" });
         Assert.That((restored.Timestamp, restored.Keys), Is.EqualTo((made.Timestamp, made.Keys)));
         Assert.That(await ReadAsync(target), Is.EqualTo(expected));

@@ -265,7 +265,7 @@ public sealed class BrokenChainTests
     private static bool IsSegment(string name) =>
         name.StartsWith("c/archive/", StringComparison.Ordinal) && name.EndsWith(".json", StringComparison.Ordinal);
 
-    private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+    private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
 
     /// <returns>The file that an error has to name.</returns>
     private static string Break(MemoryStore store, string backup, Harm harm)

@@ -17,7 +17,7 @@ public sealed class ChainTests
     public async Task An_incremental_backup_needs_a_base_with_the_same_range_and_key()
     {
         MemoryStore store = new();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.PutAsync("a/1", "1");
         await db.PutAsync("b/1", "1");
         BackupOptions all = new() { Chain = "c" }, some = all with { Range = KeyRange.Prefix("a/") };
@@ -32,7 +32,7 @@ public sealed class ChainTests
         await db.PutAsync("a/2", "2");
         Assert.That((await db.BackupAsync(store, all with { Encryption = second })).IsFull, Is.False);
 
-        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await target.RestoreAsync(store, new RestoreOptions { Chain = "c", Encryption = second });
         Assert.That(await target.ScanStringsAsync().CountAsync(), Is.EqualTo(3));
     }
@@ -41,7 +41,7 @@ public sealed class ChainTests
     public async Task Chains_with_the_same_name_in_two_stores_are_independent()
     {
         MemoryStore[] stores = [new(), new()];
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         for (int i = 0; i < 6; i++)
         {
             await db.PutAsync("k", $"{i}");
@@ -54,7 +54,7 @@ public sealed class ChainTests
     public async Task A_corrupt_backup_does_not_affect_the_others()
     {
         MemoryStore store = new();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         List<BackupInfo> made = [];
         for (int i = 0; i < 3; i++)
         {
@@ -64,7 +64,7 @@ public sealed class ChainTests
 
         store.Objects[$"c/{made[0].Name}/manifest.json"][100] ^= 1;
         store.Objects.TryRemove($"c/{made[2].Name}/manifest.json", out _);
-        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         CorruptionException damage = (await Assert.ThrowsAsync<CorruptionException>(
             () => target.RestoreAsync(store, new RestoreOptions { Chain = "c" }), "the newest is lost"))!;
         Assert.That(damage.Message, Does.Contain(made[2].Name));
@@ -87,7 +87,7 @@ public sealed class ChainTests
             if (name.EndsWith(".json", StringComparison.Ordinal))
                 throw new IOException("The answer got lost, and the name is taken.");
         };
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.PutAsync("k", "1");
         BackupInfo made = await db.BackupAsync(store, new BackupOptions { Chain = "c" });
         Assert.That(await Backups.ListAsync(store).ToListAsync(), Is.EqualTo(new[] { made }));

@@ -66,7 +66,7 @@ public sealed class DatabaseRestoreTests
     {
         MemoryStore store = new();
         await using ShardForgeCluster source = await OpenWithDatabasesAsync(store);
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 3 });
         await db.RestoreAsync(store, s_all);
         await db.RestoreAsync(store, s_all with { TargetDatabase = "old_default" });
         Assert.That((await db.HomeAsync("shop")).Home, Is.EqualTo((await source.HomeAsync("shop")).Home));
@@ -75,7 +75,7 @@ public sealed class DatabaseRestoreTests
         Assert.That((await db.Admin.CheckAsync()).Problems, Is.Empty);
     }
 
-    private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+    private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 2 });
 
     private static async Task<ShardForgeCluster> OpenWithDatabasesAsync(IObjectStore store)
     {

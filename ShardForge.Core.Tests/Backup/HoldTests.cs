@@ -34,7 +34,7 @@ public sealed class HoldTests
     public async Task R54_R56_Held_history_is_readable_and_an_expired_hold_is_not_renewed()
     {
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 2, HistoryWindow = TimeSpan.FromSeconds(1) });
+            new ShardForgeConfig { Durable = false, ShardCount = 2, HistoryWindow = TimeSpan.FromSeconds(1) });
         HistoryHolds holds = new(db.Node.Client);
         await db.PutAsync("k", "1");
         HistoryHold hold = await holds.TakeAsync("test", at: null, "a test", TimeSpan.FromMinutes(1), CancellationToken.None);
@@ -88,6 +88,7 @@ public sealed class HoldTests
         FolderObjectStore store = new(folder);
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             ShardCount = 2,
             HistoryWindow = TimeSpan.FromSeconds(1),
             StorageEngine = engine == "lsm" ? StorageEngines.Lsm() : StorageEngines.InMemory(),
@@ -106,7 +107,7 @@ public sealed class HoldTests
 
         BackupInfo second = await db.BackupAsync(store, new BackupOptions { Chain = "c" });
         Assert.That((second.IsFull, second.Keys), Is.EqualTo((false, 50L)));
-        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await target.RestoreAsync(store, new RestoreOptions { Chain = "c" });
         Assert.That(await target.ScanStringsAsync().CountAsync(), Is.EqualTo(50));
     }

@@ -23,8 +23,8 @@ public sealed class ImportMeaningTests
     public async Task A_restore_is_refused_if_the_cluster_has_an_object_with_another_meaning(string objects, string other)
     {
         MemoryStore store = new();
-        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 }),
-            db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 }),
+            db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await source.RunAsync(objects);
         await source.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
         await db.RunAsync(other);

@@ -233,5 +233,5 @@ public sealed class InterruptedChainTests
     private static async Task<string> ReadAsync(ShardForgeCluster db) => string.Join(' ', await TestData.ScanAsync(db, KeyRange.All));
 
     private static Task<ShardForgeCluster> OpenAsync() =>
-        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2, OperationTimeout = SqlCalls.Limit });
+        ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2, OperationTimeout = SqlCalls.Limit });
 }

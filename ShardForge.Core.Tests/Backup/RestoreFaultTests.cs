@@ -79,7 +79,7 @@ public sealed class RestoreFaultTests
     public async Task A_range_that_was_cleared_after_an_interruption_is_restored_from_its_beginning()
     {
         (MemoryStore store, List<string> saved) = await BackUpAsync(valueBytes: 100);
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         int reads = 0;
         store.Reading = name => IsTable(name) && Interlocked.Increment(ref reads) == 5 ? throw new IOException() : Task.CompletedTask;
         await Assert.ThatAsync(() => db.RestoreAsync(store, s_all), Throws.TypeOf<IOException>());
@@ -136,7 +136,7 @@ public sealed class RestoreFaultTests
     private static async Task<(MemoryStore Store, List<string> Saved)> BackUpAsync(int valueBytes)
     {
         MemoryStore store = new();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         List<string> saved = await FillAsync(db, valueBytes);
         await db.BackupAsync(store, s_small with { TableBytesMax = 15 * valueBytes });
         return (store, saved);

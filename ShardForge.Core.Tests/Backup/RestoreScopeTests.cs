@@ -188,5 +188,5 @@ public sealed class RestoreScopeTests
     private static ValueTask<Timestamp> NowAsync(ShardForgeCluster db) => db.Node.Client.TakeTimestampAsync(default);
 
     private static Task<ShardForgeCluster> OpenAsync() =>
-        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2, OperationTimeout = SqlCalls.Limit });
+        ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2, OperationTimeout = SqlCalls.Limit });
 }

@@ -50,5 +50,5 @@ public sealed class RestoredFeatureLevelTests
     }
 
     private static Task<ShardForgeCluster> OpenAsync() =>
-        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, InitialFeatureLevel = FeatureLevels.MinSupported });
+        ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1, InitialFeatureLevel = FeatureLevels.MinSupported });
 }

@@ -146,7 +146,7 @@ public sealed class RestoredObjectTests
     private static async Task<ShardForgeCluster> OpenAsync(string objects)
     {
         ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+            new ShardForgeConfig { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
         await db.RunAsync(objects);
         return db;
     }

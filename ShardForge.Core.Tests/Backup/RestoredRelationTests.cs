@@ -223,7 +223,7 @@ public sealed class RestoredRelationTests
     private static async Task<ShardForgeCluster> OpenAsync(params string[] steps)
     {
         ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+            new ShardForgeConfig { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
         foreach (string step in steps)
             await db.RunAsync(step);
         return db;

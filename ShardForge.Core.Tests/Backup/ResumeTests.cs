@@ -18,7 +18,7 @@ public sealed class ResumeTests
     public async Task A_call_that_has_paused_since_its_timestamp_builds_on_nothing_later([Values] bool isOtherFinished)
     {
         MemoryStore store = new();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         SortedDictionary<string, string> expected = new(StringComparer.Ordinal);
         for (int i = 0; i < 300; i++)
             await db.PutAsync($"k{i:D4}", expected[$"k{i:D4}"] = Noise($"k{i}"));
@@ -49,7 +49,7 @@ public sealed class ResumeTests
     public async Task Increments_go_on_after_a_call_that_failed_once_its_manifest_was_written()
     {
         MemoryStore store = new();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.PutAsync("key", "value");
         store.Writing = static (name, bytes) => name.Contains("/known/", StringComparison.Ordinal)
             ? throw new IOException("The store is away.") : Task.FromResult(bytes);
@@ -66,7 +66,7 @@ public sealed class ResumeTests
     public async Task A_backup_that_another_call_has_finished_meanwhile_stays_and_a_new_one_is_made()
     {
         MemoryStore store = new();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.PutAsync("key", "value");
         (string Name, byte[] Bytes)? other = null;
         store.Writing = (name, bytes) =>
@@ -95,7 +95,7 @@ public sealed class ResumeTests
     {
         MemoryStore store = new();
         BackupOptions options = s_small with { Encryption = isEncrypted ? BackupEncryption.FromPassphrase("p") : null };
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 3 });
         SortedDictionary<string, string> expected = new(StringComparer.Ordinal);
         for (int i = 0; i < 1_000; i++)
             await PutAsync($"k{i:D4}", $"first {i}");
@@ -155,7 +155,7 @@ public sealed class ResumeTests
         const int Keys = 1_500, InterruptedAt = 1_200;
         MemoryStore store = new();
         BackupOptions options = s_small with { TableBytesMax = 1, BytesPerSecond = 0 };
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         SortedDictionary<string, string> expected = new(StringComparer.Ordinal);
         WriteBatch batch = new();
         for (int i = 0; i < Keys; i++)
@@ -179,14 +179,14 @@ public sealed class ResumeTests
     public async Task An_interrupted_restore_resumes_even_if_the_chain_has_grown()
     {
         MemoryStore store = new();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         for (int i = 0; i < 500; i++)
             await db.PutAsync($"k{i:D4}", $"{i}" + Noise($"{i}"));
         BackupInfo made = await db.BackupAsync(store, s_small);
         BackupManifest manifest = await new BackupCatalog(store).ReadManifestAsync("c", made.Name, CancellationToken.None);
         string damaged = $"c/{made.Name}/{manifest.Objects[3].Name}";
         store.Objects[damaged][10] ^= 1;
-        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await Assert.ThrowsAsync<CorruptionException>(() => target.RestoreAsync(store, new RestoreOptions { Chain = "c" }));
         store.Objects[damaged][10] ^= 1;
 
@@ -203,11 +203,11 @@ public sealed class ResumeTests
     public async Task Of_two_concurrent_restores_one_completes_and_the_other_changes_nothing()
     {
         MemoryStore store = new();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         for (int i = 0; i < 300; i++)
             await db.PutAsync($"k{i:D4}", "1");
         await db.BackupAsync(store, s_small);
-        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         Task<RestoreInfo>[] calls = [.. Enumerable.Range(0, 2).Select(_ => target.RestoreAsync(store, new RestoreOptions { Chain = "c" }))];
         Task<RestoreInfo> first = await Task.WhenAny(calls), second = calls.Single(call => call != first);
         await first;
@@ -247,7 +247,7 @@ public sealed class ResumeTests
     private static async Task CheckAsync(IObjectStore store, BackupEncryption? encryption, SortedDictionary<string, string> expected)
     {
         Assert.That((await Backups.VerifyAsync(store, "c", BackupCheck.Restore, encryption)).Problems, Is.Empty);
-        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await target.RestoreAsync(store, new RestoreOptions { Chain = "c", Encryption = encryption });
         SortedDictionary<string, string> read = new(StringComparer.Ordinal);
         await foreach ((string key, string value) in target.ScanStringsAsync())

@@ -46,7 +46,8 @@ public sealed class ScheduledBackupTests
             "the archive has the write");
         Assert.That(archived.Backups, Has.Count.EqualTo(1), "the next backup is not due yet");
         Assert.That(archived.NextDue, Is.EqualTo(archived.Backups[0].At.AddDays(1)));
-        await using ShardForgeCluster copy = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { OperationTimeout = SqlCalls.Limit });
+        await using ShardForgeCluster copy = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { Durable = false, OperationTimeout = SqlCalls.Limit });
         await copy.RestoreAsync(new FolderObjectStore(folder),
             new RestoreOptions { Chain = "scheduled", Encryption = BackupEncryption.FromPassphrase("open sesame") });
         Assert.That(await TestData.ScanAsync(copy, KeyRange.All), Is.EqualTo(new[] { "a=1", "b=2" }));
@@ -163,7 +164,7 @@ public sealed class ScheduledBackupTests
         foreach (BackupStoreOptions options in new BackupStoreOptions[] { new(), new() { Folder = "relative" } })
         {
             await Assert.ThrowsAsync<ConfigurationException>(() => ShardForgeCluster.OpenAsync(
-                new ShardForgeConfig { BackupStores = new Dictionary<string, BackupStoreOptions> { ["main"] = options } }));
+                new() { Durable = false, BackupStores = new Dictionary<string, BackupStoreOptions> { ["main"] = options } }));
         }
 
         await using ShardForgeCluster db = await OpenAsync(new MemoryStore());
@@ -201,6 +202,7 @@ public sealed class ScheduledBackupTests
 
     private static Task<ShardForgeCluster> OpenAsync(IObjectStore store) => ShardForgeCluster.OpenAsync(new ShardForgeConfig
     {
+        Durable = false,
         ShardCount = 1,
         OperationTimeout = SqlCalls.Limit,
         BackupStores = new Dictionary<string, BackupStoreOptions> { ["main"] = new() { Store = store } },

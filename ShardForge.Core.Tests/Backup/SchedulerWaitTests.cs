@@ -21,7 +21,8 @@ public sealed class SchedulerWaitTests
     private int _held;
 
     [SetUp]
-    public async Task OpenAsync() => _db = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+    public async Task OpenAsync() => _db = await ShardForgeCluster.OpenAsync(
+        new() { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
 
     [TearDown]
     public async Task CloseAsync()

@@ -138,7 +138,7 @@ public sealed class TableImportTests
     private static async Task<ShardForgeCluster> OpenAsync(MemoryStore store, string objects)
     {
         ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+            new ShardForgeConfig { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
         await db.RunAsync(objects);
         await db.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
         return db;

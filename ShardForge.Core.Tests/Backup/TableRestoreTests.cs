@@ -366,11 +366,11 @@ public sealed class TableRestoreTests
         Assert.That(await RunAsync(db, $"select obj_description('{Orders}'::regclass, 'pg_class')"), Is.EqualTo("what was bought"));
     }
 
-    private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
+    private static Task<ShardForgeCluster> OpenAsync() => ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 3 });
 
     private static async Task<ShardForgeCluster> OpenShopAsync(IObjectStore store, string objects = Shop)
     {
-        ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await RunAsync(db, objects);
         await db.PutAsync("key", "value");
         await db.BackupAsync(store, new BackupOptions { Chain = "c", TableBytesMax = 2_000, BytesPerSecond = 0 });

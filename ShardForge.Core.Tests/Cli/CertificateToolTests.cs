@@ -27,6 +27,7 @@ public sealed class CertificateToolTests
         };
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new()
         {
+            Durable = false,
             NodeId = "n1",
             ListenEndPoint = new(IPAddress.Loopback, 0),
             ShardCount = 1,
@@ -46,6 +47,7 @@ public sealed class CertificateToolTests
             "--key-file", $"{folder.Path}/ada.key", "--trust", tls.TrustedRootsFile);
         ShardForgeConfig asNode = new()
         {
+            Durable = false,
             NodeId = "ada",
             StorageNodes = $"n1={node.ListenEndPoint}",
             PeerTls = tls with { CertificateFile = $"{folder.Path}/ada.pem", KeyFile = $"{folder.Path}/ada.key" },

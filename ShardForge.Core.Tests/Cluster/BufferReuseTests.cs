@@ -25,7 +25,7 @@ public sealed class BufferReuseTests
             },
         };
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { StorageEngine = engines, ShardCount = 1 });
+            new ShardForgeConfig { Durable = false, StorageEngine = engines, ShardCount = 1 });
         await node.PutAsync(Bytes("before"), Bytes("1"));
         Volatile.Write(ref holds, true);
         byte[][] keys = [.. Enumerable.Range(0, 8).Select(static i => Bytes($"a{i}"))], values = [.. Enumerable.Range(0, 8).Select(
@@ -50,7 +50,7 @@ public sealed class BufferReuseTests
     [Test]
     public async Task R16_A_scanned_range_is_validated_with_the_bounds_it_had_when_scanned([Values] bool hasEnd)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync(
             new TransactionOptions { Isolation = IsolationLevel.Serializable });
         byte[] start = [(byte)'a'], end = [(byte)'b'];

@@ -44,7 +44,7 @@ public sealed class ChangeFeedTests
     [Test]
     public async Task A_watch_resumes_after_any_position()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using FeedReader feed = new(() => node, KeyRange.All, FeedPosition.Beginning);
         for (int i = 0; i < 12; i++)
             await node.WriteAsync(
@@ -120,7 +120,7 @@ public sealed class ChangeFeedTests
     public async Task A_progress_mark_never_repeats_the_previous_position_even_for_a_slow_consumer()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, Limits = Limits.Default with { ScanPageBytesMax = 4096 } });
+            new ShardForgeConfig { Durable = false, ShardCount = 1, Limits = Limits.Default with { ScanPageBytesMax = 4096 } });
         FeedPosition begin = await node.GetFeedPositionAsync();
         for (int i = 0; i < 10; i++)
             await node.PutAsync(Bytes($"k{i}"), new byte[5000]);        // a page each
@@ -142,7 +142,7 @@ public sealed class ChangeFeedTests
     public async Task A_watch_of_a_range_receives_only_keys_in_that_range([Values] bool ofOnePartition)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { PartitionRule = PartitionRule.UpTo((byte)'/') });
+            new ShardForgeConfig { Durable = false, PartitionRule = PartitionRule.UpTo((byte)'/') });
         KeyRange range = ofOnePartition ? KeyRange.Prefix(Bytes("user1/")) : KeyRange.Between(Bytes("user1/"), Bytes("user2/m"));
         await using FeedReader feed = new(() => node, range, FeedPosition.Now);
         await feed.BegunAsync();
@@ -158,7 +158,7 @@ public sealed class ChangeFeedTests
     public async Task A_slow_consumer_receives_everything_and_uses_little_leader_memory()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 2, Limits = new Limits { FeedBufferBytesMax = 8 * 1024, ScanPageBytesMax = 4 * 1024 } });
+            new() { Durable = false, ShardCount = 2, Limits = new Limits { FeedBufferBytesMax = 8 * 1024, ScanPageBytesMax = 4 * 1024 } });
         await using IAsyncEnumerator<ChangeSet> feed = node.WatchAsync(KeyRange.All, FeedPosition.Now).GetAsyncEnumerator();
         Assert.That(await feed.MoveNextAsync());
         const int Writes = 1_500;
@@ -184,7 +184,7 @@ public sealed class ChangeFeedTests
     {
         const int Consumers = 40, Writes = 60;
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, Limits = new Limits { FeedBufferBytesMax = 1024, ScanPageBytesMax = 1024 } });
+            new() { Durable = false, ShardCount = 1, Limits = new Limits { FeedBufferBytesMax = 1024, ScanPageBytesMax = 1024 } });
         FeedPosition from = await node.GetFeedPositionAsync();
         for (int i = 0; i < Writes; i++)
             await node.PutAsync(Bytes($"k{i:00}"), new byte[500]);
@@ -213,7 +213,7 @@ public sealed class ChangeFeedTests
     public async Task Garbage_collected_history_is_an_error_and_never_a_gap([Values] bool isOpen)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 2, Limits = new Limits { FeedBufferBytesMax = 1024, ScanPageBytesMax = 1024 } });
+            new() { Durable = false, ShardCount = 2, Limits = new Limits { FeedBufferBytesMax = 1024, ScanPageBytesMax = 1024 } });
         FeedPosition early = await node.GetFeedPositionAsync();
         await using IAsyncEnumerator<ChangeSet> open = node
             .WatchAsync(KeyRange.All, early, new WatchOptions { ProgressInterval = TimeSpan.FromMilliseconds(10) }).GetAsyncEnumerator();
@@ -241,7 +241,7 @@ public sealed class ChangeFeedTests
     [Test]
     public async Task A_feed_from_the_beginning_survives_a_rise_of_the_history_limit_just_after_its_first_mark()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         FeedPosition before = await node.GetFeedPositionAsync();
 
         // One request scans 20,000 entries.
@@ -296,7 +296,7 @@ public sealed class ChangeFeedTests
     [Test]
     public async Task Misuse_is_refused_with_a_typed_error()
     {
-        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         FeedPosition now = await node.GetFeedPositionAsync();
         Assert.Throws<ArgumentOutOfRangeException>(
             () => node.WatchAsync(KeyRange.All, now, new WatchOptions { ProgressInterval = TimeSpan.Zero }));

@@ -22,7 +22,7 @@ public sealed class ClientNodeTests
         using TempFolder folder = new();
         using CancellationTokenSource limit = new(SqlCalls.Limit);
         await using ShardForgeCluster storage = await ShardForgeCluster.OpenAsync(
-            new() { ListenEndPoint = new(IPAddress.Loopback, 0), ClusterSecret = "right", ShardCount = 1 });
+            new() { Durable = false, ListenEndPoint = new(IPAddress.Loopback, 0), ClusterSecret = "right", ShardCount = 1 });
         ShardForgeConfig config = new()
         {
             NodeId = "web",

@@ -24,7 +24,7 @@ public sealed class ClusterSecretTests
         using CancellationTokenSource limit = new(s_patience);
         IPEndPoint[] addresses = FreeAddresses(3);
         await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ListenEndPoint = addresses[0], ShardCount = 1, ClusterSecret = ofCluster }, limit.Token);
+            new() { Durable = false, ListenEndPoint = addresses[0], ShardCount = 1, ClusterSecret = ofCluster }, limit.Token);
         await first.PutAsync("key", "value");
 
         ConfigurationException refusal = (await Assert.ThrowsAsync<ConfigurationException>(() => JoinAsync(1, ofStranger)))!;
@@ -34,7 +34,8 @@ public sealed class ClusterSecretTests
 
         async Task<string?> JoinAsync(int index, string? secret)
         {
-            ShardForgeConfig config = new() { NodeId = $"new-{index}", ListenEndPoint = addresses[index], Join = [addresses[0]] };
+            ShardForgeConfig config =
+                new() { Durable = false, NodeId = $"new-{index}", ListenEndPoint = addresses[index], Join = [addresses[0]] };
             await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config with { ClusterSecret = secret }, limit.Token);
             return TestData.Text(await node.GetAsync("key"u8.ToArray()));
         }
@@ -129,6 +130,7 @@ public sealed class ClusterSecretTests
         IPEndPoint listener = new(IPAddress.Parse(address), 7400);
         ShardForgeConfig config = new()
         {
+            Durable = false,
             ListenEndPoint = listener,
             PeerTls = hasTls ? new() : null,
             Postgres = new() { EndPoint = listener, RequireTls = hasTls },

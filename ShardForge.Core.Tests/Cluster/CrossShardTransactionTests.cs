@@ -11,7 +11,7 @@ public sealed class CrossShardTransactionTests(bool takesLocks)
     private const int ShardCount = 16;
 
     private async Task<ShardForgeCluster> OpenAsync() =>
-        (await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = ShardCount })).WithLocks(takesLocks);
+        (await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = ShardCount })).WithLocks(takesLocks);
 
     [Test]
     public async Task All_keys_are_written_or_none()

@@ -20,7 +20,7 @@ public sealed class DeleteRangeTests
     [Test]
     public async Task Exactly_the_keys_in_the_range_are_deleted([Values(1, 4)] int shards, [Values(50, 25_000)] int count)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = shards });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = shards });
         await FillAsync(node, count);
         Timestamp before = (await node.GetFeedPositionAsync()).Timestamp;
         KeyRange range = KeyRange.Between(Bytes("k000010"), Bytes($"k{count - 10:000000}"));
@@ -36,7 +36,7 @@ public sealed class DeleteRangeTests
     [Test]
     public async Task A_few_keys_across_several_shards_are_deleted_atomically()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 4 });
         FeedPosition from = await node.GetFeedPositionAsync();
         await FillAsync(node, 1_000);
         await node.DeleteRangeAsync(KeyRange.All);
@@ -52,7 +52,7 @@ public sealed class DeleteRangeTests
     [Test]
     public async Task A_cancelled_range_delete_reports_it_and_can_be_retried()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await FillAsync(node, 30_000);
         using CancellationTokenSource source = new();
         Task deleting = Task.Run(async () => await node.DeleteRangeAsync(KeyRange.All, source.Token));
@@ -74,7 +74,7 @@ public sealed class DeleteRangeTests
     [Test]
     public async Task A_transaction_deletes_the_keys_it_sees_and_a_serializable_one_detects_a_phantom()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 4 });
         await FillAsync(node, 100);
         KeyRange range = KeyRange.Prefix(Bytes("k00000"));
         await using (ShardForgeTransaction transaction = await node.BeginTransactionAsync())

@@ -60,7 +60,7 @@ public sealed class GetManyTests
     public async Task A_response_larger_than_a_page_is_split_into_several()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 2, Limits = new Limits { ScanPageBytesMax = 4_096 } });
+            new ShardForgeConfig { Durable = false, ShardCount = 2, Limits = new Limits { ScanPageBytesMax = 4_096 } });
         for (int i = 0; i < 30; i++)
             await node.PutAsync(Key(i), new byte[(i * 431) % 9_000]);
         byte[]?[] values = await node.GetManyAsync([.. Enumerable.Range(0, 31).Select(Key)]);
@@ -72,7 +72,7 @@ public sealed class GetManyTests
     [Test]
     public async Task More_keys_than_fit_in_one_request_are_read()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.PutAsync(Key(2_999), Bytes("last"));
         byte[]?[] values = await node.GetManyAsync([.. Enumerable.Range(0, 3_000).Select(Key)]);
         Assert.That((values.Length, values.Count(static value => value is not null), Text(values[^1])), Is.EqualTo((3_000, 1, "last")));
@@ -81,7 +81,7 @@ public sealed class GetManyTests
     [Test]
     public async Task R28_History_is_retained_while_a_historical_read_uses_it()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { HistoryWindow = TimeSpan.Zero });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, HistoryWindow = TimeSpan.Zero });
         await node.PutAsync(Key(0), Bytes("old"));
         await using ShardForgeTransaction holder = await node.BeginTransactionAsync();
         await node.PutAsync(Key(0), Bytes("new"));
@@ -101,7 +101,7 @@ public sealed class GetManyTests
     [Test]
     public async Task Misuse_is_refused_with_a_typed_error()
     {
-        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { KeyBytesMax = 8 } });
+        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, Limits = new Limits { KeyBytesMax = 8 } });
         Assert.That(await node.GetManyAsync([]), Is.Empty);
         LimitExceededException? tooLong = await Assert.ThrowsAsync<LimitExceededException>(
             async () => await node.GetManyAsync([Bytes("a"), new byte[9]]));
@@ -129,7 +129,7 @@ public sealed class GetManyTests
     [Test]
     public async Task A_transaction_reads_its_snapshot_and_its_own_writes_and_validates_its_reads()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.PutAsync(Bytes("a"), Bytes("1"));
         await node.PutAsync(Bytes("b"), Bytes("1"));
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync(

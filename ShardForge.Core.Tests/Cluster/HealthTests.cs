@@ -245,6 +245,7 @@ public sealed class HealthTests
         X509Certificate2 current = first;
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             ShardCount = 1,
             ListenEndPoint = new IPEndPoint(IPAddress.Loopback, 0),
             PeerTls = new PeerTlsOptions { Certificate = () => current, TrustedRoots = () => [first] },

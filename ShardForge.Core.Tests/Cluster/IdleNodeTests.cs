@@ -19,7 +19,7 @@ public sealed class IdleNodeTests
     {
         using TempFolder folder = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { BackupStores = new Dictionary<string, BackupStoreOptions> { ["nas"] = new() { Folder = folder } } });
+            new() { Durable = false, BackupStores = new Dictionary<string, BackupStoreOptions> { ["nas"] = new() { Folder = folder } } });
         if (hasScheduledBackups)
         {
             await db.Settings.SetAsync(ClusterSetting.BackupInterval, TimeSpan.FromMinutes(1));

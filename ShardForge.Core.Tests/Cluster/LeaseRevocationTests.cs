@@ -18,7 +18,7 @@ public sealed class LeaseRevocationTests
     [Test]
     public async Task R96_One_silent_member_counts_as_a_holder_only_after_a_start_or_after_its_notice()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         Stopwatch watch = Stopwatch.StartNew();
         TableLeaseService one = TableLeasesOf(node, "b"), two = TableLeasesOf(node, "b", "c");
         Assert.That(!await one.RevokeAllAsync() || watch.Elapsed >= TableLeaseGrants.Life);
@@ -68,7 +68,7 @@ public sealed class LeaseRevocationTests
     [Test]
     public async Task A_caller_that_is_no_member_is_told_nothing_about_leases_locks_or_sessions()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         IPeerRequestHandler[] handlers =
             [TableLeasesOf(node), new SqlPeers(node.Node), (RowLockRecovery)node.Node.Replicas.Single().Options.LockHolders!];
         foreach (IPeerRequestHandler handler in handlers)

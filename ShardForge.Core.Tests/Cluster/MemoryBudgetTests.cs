@@ -14,7 +14,8 @@ public sealed class MemoryBudgetTests
     private const string Cache = "block cache", Buffers = "write buffers", Statements = "statements",
         Transactions = "transactions and locks", IndexBuilds = "index builds", Plans = "plans";
 
-    private static readonly ShardForgeConfig s_default = new() { ShardCount = 1, OperationTimeout = TimeSpan.FromMinutes(2) };
+    private static readonly ShardForgeConfig s_default =
+        new() { Durable = false, ShardCount = 1, OperationTimeout = TimeSpan.FromMinutes(2) };
     private static readonly ShardForgeConfig s_small = s_default with { MemoryBytes = 64 * MiB };
     private static readonly TransactionOptions s_patient = new() { Timeout = TimeSpan.FromMinutes(5) };
 

@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Cluster;
 public sealed class MemoryShareTests
 {
     private const long Percent = 4 * 1024 * 1024;
-    private static readonly ShardForgeConfig s_config = new() { MemoryBytes = 100 * Percent };
+    private static readonly ShardForgeConfig s_config = new() { Durable = false, MemoryBytes = 100 * Percent };
 
     [TestCase(0, 2)]
     [TestCase(7, 6)]

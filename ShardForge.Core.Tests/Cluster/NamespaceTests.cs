@@ -55,7 +55,7 @@ public sealed class NamespaceTests
     [Test]
     public async Task Rows_are_locked_and_conflict_as_keys_do([Values] IsolationLevel isolation)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 4 });
         await WriteRowsAsync(node, Row(1), Row(2));
         TransactionOptions options = new() { Isolation = isolation };
         await using ShardForgeTransaction first = await node.BeginTransactionAsync(options);
@@ -142,7 +142,7 @@ public sealed class NamespaceTests
     [Test]
     public async Task A_large_shard_is_split_according_to_the_distribution_of_its_rows()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         ShardReplica replica = node.Node.Replicas.Single();
         await node.PutAsync(Bytes("key"), Bytes("key"));
         Assert.That((await replica.SurveyForSplitAsync(CancellationToken.None)).Middle, Is.EqualTo(new Slot(32_768)), "keys spread evenly");
@@ -153,7 +153,7 @@ public sealed class NamespaceTests
     [Test]
     public async Task Old_row_versions_are_garbage_collected([Values("lsm", "memory")] string engine)
     {
-        ShardForgeConfig config = new() { ShardCount = 1, StorageEngine = EngineOf(engine) };
+        ShardForgeConfig config = new() { Durable = false, ShardCount = 1, StorageEngine = EngineOf(engine) };
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config);
         for (int i = 0; i < 20; i++)
             await WriteRowsAsync(node, Row(1), Row(2));
@@ -176,7 +176,7 @@ public sealed class NamespaceTests
     [Test]
     public async Task R18_The_commit_record_of_a_row_transaction_is_found_and_removed()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await WriteRowsAsync(node.WithLocks(), RowAt(1, 0), RowAt(2, ushort.MaxValue));
         await UntilAsync(() => node.Node.Replicas.Sum(static replica => replica.RecordCount) == 1, "the decision at the primary");
         foreach (ShardReplica replica in node.Node.Replicas)
@@ -192,7 +192,7 @@ public sealed class NamespaceTests
     [Test]
     public async Task Deleted_ranges_of_rows_and_keys_end_at_their_namespace_boundary()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         byte[][] numbers = [.. Enumerable.Range(0, 2_000).Select(static i => (byte[])[(byte)(i >> 8), (byte)i])];
         byte[][] rows = Array.ConvertAll(numbers, static number => NamespaceKey.Create(KeyNamespace.Tables, number, default));
         byte[][] keys = Array.ConvertAll(numbers, static number => (byte[])[0xFF, .. number]);
@@ -295,7 +295,7 @@ public sealed class NamespaceTests
     [Test]
     public async Task A_reserved_user_key_or_bound_is_rejected_everywhere()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         byte[] row = Row(1), value = Bytes("v");
         await WriteRowsAsync(node, row);
         KeyRange range = KeyRange.Prefix(row);

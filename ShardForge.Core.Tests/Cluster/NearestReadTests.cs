@@ -113,7 +113,7 @@ public sealed class NearestReadTests
     [Test]
     public async Task Misuse_is_refused_with_a_typed_error()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         foreach (TimeSpan bound in new[] { TimeSpan.Zero, TimeSpan.FromSeconds(-1), TimeSpan.FromHours(1) })
         {
             await Assert.ThrowsAsync<ArgumentOutOfRangeException>(

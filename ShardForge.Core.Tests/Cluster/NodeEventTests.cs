@@ -16,7 +16,7 @@ public sealed class NodeEventTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { NodeId = "a", ShardCount = 1 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, NodeId = "a", ShardCount = 1 });
         _history = new(_node.Node.Client, "a");
     }
 

@@ -77,7 +77,7 @@ public sealed class OnePhaseCommitTests
     [Test]
     public async Task R57_A_reader_that_sees_one_key_of_a_commit_sees_the_others()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.WriteAsync(BatchOf("a", 0));
         Task writer = Task.Run(async () =>
         {
@@ -145,7 +145,7 @@ public sealed class OnePhaseCommitTests
     [Test]
     public async Task R57_The_commit_timestamp_is_above_every_read_and_above_the_closed_timestamp()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         OnePhasePart part = Hold(node);
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         Assert.That(await ScanAsync(node, KeyRange.All), Is.Empty, "a snapshot does not wait for a write that is open");
@@ -163,7 +163,7 @@ public sealed class OnePhaseCommitTests
     [Test]
     public async Task R57_A_split_is_ordered_after_an_entry_being_appended_and_rejects_a_later_one()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         OnePhasePart first = Hold(node), second = Hold(node, "l");
         foreach (OnePhasePart part in (OnePhasePart[])[first, second])
             Assert.That(part.Shard.TryFixAt(part, node.Node.Timestamps.NextAtOnce()), Is.True);
@@ -181,7 +181,7 @@ public sealed class OnePhaseCommitTests
     [Test]
     public async Task R57_No_entry_with_the_range_of_a_pending_split_is_appended_before_the_split()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         OnePhasePart first = Hold(node);
         Assert.That(first.Shard.TryFixAt(first, node.Node.Timestamps.NextAtOnce()), Is.True);
         Assert.That(first.Shard.TryBeginAppend(first, out AtomicProposalEntry entry), Is.True);
@@ -200,7 +200,7 @@ public sealed class OnePhaseCommitTests
     [Test]
     public async Task R57_The_commit_timestamp_is_above_the_existing_versions_of_its_keys()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.PutAsync("ready", "now");
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         await node.PutAsync("k", "newer");
@@ -214,7 +214,7 @@ public sealed class OnePhaseCommitTests
     [Test]
     public async Task R57_Keys_read_by_a_commit_block_earlier_writes_only_while_the_replica_is_leader()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         OnePhasePart reader = Hold(node, "k", read: "l"), writer = Hold(node, "l");
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         Assert.That(reader.Shard.TryFixAt(reader, node.Node.Timestamps.NextAtOnce()), Is.True);
@@ -233,7 +233,7 @@ public sealed class OnePhaseCommitTests
     [TestCase(0, false, false)]
     public async Task R16_A_write_commits_above_a_validation_of_its_key_however_the_key_was_read(int keyCount, bool hasRange, bool isAbove)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         OnePhasePart writer = Hold(node, "l0");
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         WriteRequest validated = writer.Request with
@@ -252,7 +252,7 @@ public sealed class OnePhaseCommitTests
     [Test]
     public async Task R20_A_write_commits_above_the_timestamp_of_a_lock_on_its_key()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         Timestamp early = node.Node.Timestamps.NextAtOnce();
         await using (ShardForgeTransaction locker = await node.BeginTransactionAsync())
             await locker.GetForUpdateAsync(Bytes("l"));
@@ -267,7 +267,7 @@ public sealed class OnePhaseCommitTests
     [Test]
     public async Task R57_A_batch_shares_no_key_with_a_put_in_flight()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         OnePhasePart first = Hold(node), second = PartOf(node, "k");
 
         Assert.That(second.Shard.TryHold(second, new AwaitedCommandOutcome(TaskCreationOptions.RunContinuationsAsynchronously)), Is.False);

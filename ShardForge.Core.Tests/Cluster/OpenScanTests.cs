@@ -13,7 +13,7 @@ public sealed class OpenScanTests
     [NonParallelizable]
     public async Task An_undisposed_scan_releases_its_resources_when_its_enumerator_is_garbage_collected()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         for (int i = 0; i < 10; i++)
             await node.PutAsync(Bytes($"k{i}"), Bytes("x"));
         await BeginAsync(node);
@@ -39,7 +39,7 @@ public sealed class OpenScanTests
     {
         JumpingTime clock = new();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, TimeProvider = clock });
+            new ShardForgeConfig { Durable = false, ShardCount = 1, TimeProvider = clock });
         for (int i = 0; i < 40; i++)
             await node.PutAsync(Bytes($"k{i:00}"), Bytes("x"));
         await using IAsyncEnumerator<KeyValuePair<byte[], byte[]>> still = node.ScanAsync(KeyRange.All).GetAsyncEnumerator(),

@@ -20,8 +20,8 @@ public sealed class OpeningTests
         yield return Case("DataDirectory", new ShardForgeConfig { DataDirectory = "" });
         yield return Case("ShardCount", new ShardForgeConfig { ShardCount = 0 });
         yield return Case("ShardCount", new ShardForgeConfig { ShardCount = 4_097 });
-        yield return Case("ReplicationFactor", new ShardForgeConfig { ReplicationFactor = 0 });
-        yield return Case("ReplicationFactor", new ShardForgeConfig { ReplicationFactor = 2 });
+        yield return Case("ReplicationFactor", new ShardForgeConfig { Durable = false, ReplicationFactor = 0 });
+        yield return Case("ReplicationFactor", new ShardForgeConfig { Durable = false, ReplicationFactor = 2 });
         yield return Case("OperationTimeout", new ShardForgeConfig { OperationTimeout = TimeSpan.Zero });
         yield return Case("StorageEngine", new ShardForgeConfig { StorageEngine = null! });
         yield return Case("TimeProvider", new ShardForgeConfig { TimeProvider = null! });
@@ -52,6 +52,7 @@ public sealed class OpeningTests
         });
         yield return Case("ReplicationFactor", new ShardForgeConfig
         {
+            Durable = false,
             NodeId = "a",
             ListenEndPoint = s_one,
             ReplicationFactor = 3,

@@ -13,7 +13,7 @@ public sealed class ParallelImportTests
 
     // Transactions get 14 MiB of this, and statements 11.
     private static readonly ShardForgeConfig s_small =
-        new() { ShardCount = 1, OperationTimeout = TimeSpan.FromMinutes(2), MemoryBytes = 64 * MiB };
+        new() { Durable = false, ShardCount = 1, OperationTimeout = TimeSpan.FromMinutes(2), MemoryBytes = 64 * MiB };
 
     private static readonly TransactionOptions s_patient = new() { Timeout = TimeSpan.FromMinutes(5) };
 

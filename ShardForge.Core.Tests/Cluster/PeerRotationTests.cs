@@ -72,7 +72,7 @@ public sealed class PeerRotationTests
         Trust("thief", old, next);
         PeerTlsOptions stolen = Files(old, "thief", Path.Combine(used, "thief"));
         await using ShardForgeCluster thief = await ShardForgeCluster.OpenAsync(
-            new() { NodeId = "thief", StorageNodes = cluster.StorageNodes, PeerTls = stolen });
+            new() { Durable = false, NodeId = "thief", StorageNodes = cluster.StorageNodes, PeerTls = stolen });
         await TestData.UntilAsync(() => nodes.All(thief.Node.Network.IsConnected), "the links of the stolen certificate");
 
         foreach (Action<string> step in (Action<string>[])

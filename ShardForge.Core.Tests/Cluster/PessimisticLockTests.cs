@@ -16,7 +16,8 @@ public sealed class PessimisticLockTests(bool takesLocks)
     private const int ShardCount = 8;
 
     private async Task<ShardForgeCluster> OpenAsync(Limits? limits = null) =>
-        (await ShardForgeCluster.OpenAsync(new() { ShardCount = ShardCount, Limits = limits ?? Limits.Default })).WithLocks(takesLocks);
+        (await ShardForgeCluster.OpenAsync(
+            new() { Durable = false, ShardCount = ShardCount, Limits = limits ?? Limits.Default })).WithLocks(takesLocks);
 
     [Test]
     public async Task R20_No_other_transaction_writes_a_locked_key_until_its_holder_ends([Values] bool commits)
@@ -143,7 +144,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     {
         FakeTimeProvider time = new(DateTimeOffset.UnixEpoch.AddYears(55)) { AutoAdvanceAmount = TimeSpan.FromTicks(1) };
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { OperationTimeout = TimeSpan.FromMilliseconds(300), TimeProvider = time });
+            new ShardForgeConfig { Durable = false, OperationTimeout = TimeSpan.FromMilliseconds(300), TimeProvider = time });
         await using ShardForgeTransaction holder = await node.BeginTransactionAsync(), waiter = await node.BeginTransactionAsync();
         await using ShardForgeTransaction hurried = await node.BeginTransactionAsync(
             new TransactionOptions { Timeout = TimeSpan.FromMilliseconds(200) });
@@ -172,7 +173,7 @@ public sealed class PessimisticLockTests(bool takesLocks)
     public async Task Locks_and_waiters_are_bounded()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, Limits = new Limits { ShardLocksMax = 3, TransactionLocksMax = 2 } });
+            new ShardForgeConfig { Durable = false, ShardCount = 1, Limits = new Limits { ShardLocksMax = 3, TransactionLocksMax = 2 } });
         await using ShardForgeTransaction first = await node.BeginTransactionAsync(), second = await node.BeginTransactionAsync();
         await first.GetForUpdateAsync([Bytes("a"), Bytes("b")]);
         LimitExceededException? limit =

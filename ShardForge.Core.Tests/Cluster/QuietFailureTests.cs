@@ -47,6 +47,7 @@ public sealed class QuietFailureTests
         };
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             ShardCount = 1,
             OperationTimeout = Patience,
             BackupStores = new Dictionary<string, BackupStoreOptions> { ["main"] = new() { Store = store } },
@@ -73,6 +74,7 @@ public sealed class QuietFailureTests
         MemoryStore store = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             ShardCount = 1,
             OperationTimeout = Patience,
             TimeProvider = time,
@@ -121,6 +123,7 @@ public sealed class QuietFailureTests
             .CreateSelfSigned(DateTimeOffset.UtcNow.AddDays(-9), DateTimeOffset.UtcNow.AddDays(-1));
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             ShardCount = 1,
             Postgres = new() { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), ServerCertificate = () => expired },
         });
@@ -144,7 +147,7 @@ public sealed class QuietFailureTests
     public async Task A_read_only_session_acts_on_no_other_session(
         [Values("pg_terminate_backend(1)", "pg_cancel_backend(1)", "pg_stat_statements_reset()")] string call)
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using IAdminSqlSession session = await db.Admin.OpenSqlAsRoleAsync("shardforge", readOnly: true);
 
         Assert.That(await session.RunAsync($"select {call}").ToListAsync().AsTask().StateAsync(), Is.EqualTo("25006"));

@@ -33,7 +33,7 @@ public sealed class SettingsTests
     [Test]
     public async Task An_invalid_setting_is_rejected_and_changes_nothing()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         ConfigurationException unknown =
             (await Assert.ThrowsAsync<ConfigurationException>(() => node.Settings.SetAsync("history.windw", "1h")))!;
         Assert.That(unknown.Message, Does.Contain("history.window"));
@@ -46,7 +46,7 @@ public sealed class SettingsTests
     [Test]
     public async Task A_conditional_change_fails_after_a_concurrent_change()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         SettingValue read = await node.Settings.GetAsync("shard.max-bytes");
         Assert.That(await node.Settings.TrySetAsync(read.Name, "1GiB", read.Revision));
         Assert.That(await node.Settings.TrySetAsync(read.Name, "2GiB", read.Revision), Is.False);
@@ -72,7 +72,7 @@ public sealed class SettingsTests
     [Test]
     public async Task Lowering_the_maximum_shard_size_splits_a_shard()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         for (int i = 0; i < 20; i++)
             await node.PutAsync(Bytes($"{i}"), new byte[16 * 1024]);
         Assert.That(node.GetStatus().Shards, Has.Count.EqualTo(1));
@@ -120,7 +120,7 @@ public sealed class SettingsTests
     [Test]
     public async Task Shortening_the_history_window_releases_old_history()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.PutAsync(Bytes("a"), Bytes("1"));
         Timestamp then = node.Node.Timestamps.LastKnown;
         Assert.That(await node.GetAsync(Bytes("a"), new ReadOptions { AtTimestamp = then }), Is.Not.Null);

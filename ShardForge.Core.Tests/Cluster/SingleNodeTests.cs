@@ -45,7 +45,7 @@ public sealed class SingleNodeTests
         [MethodImpl(MethodImplOptions.NoInlining)]
         static async Task<WeakReference> OpenAndCloseAsync()
         {
-            await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+            await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
             return new WeakReference(node.Node);
         }
 
@@ -60,7 +60,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task A_stored_value_is_readable_until_it_is_deleted([ValueSource(nameof(s_engines))] string engine)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { StorageEngine = Engine(engine) });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, StorageEngine = Engine(engine) });
 
         Assert.That(await node.GetAsync(Bytes("k")), Is.Null);
         await node.PutAsync(Bytes("k"), Bytes("v"));
@@ -137,7 +137,8 @@ public sealed class SingleNodeTests
     [Test]
     public async Task R28_A_compaction_waits_until_the_engine_has_its_history_limit()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, HistoryWindow = TimeSpan.Zero });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new() { Durable = false, ShardCount = 1, HistoryWindow = TimeSpan.Zero });
         ShardReplica shard = node.Node.Replicas.Single();
         for (int i = 0; i < 3; i++)
             await node.PutAsync(Bytes("k"), Bytes($"{i}"));
@@ -158,7 +159,7 @@ public sealed class SingleNodeTests
     {
         Microsoft.Extensions.Time.Testing.FakeTimeProvider time = new(DateTimeOffset.UnixEpoch.AddYears(55)) { AutoAdvanceAmount = TimeSpan.FromTicks(1) };
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new() { ShardCount = 1, TimeProvider = time, HistoryWindow = TimeSpan.FromSeconds(windowSeconds) });
+            new() { Durable = false, ShardCount = 1, TimeProvider = time, HistoryWindow = TimeSpan.FromSeconds(windowSeconds) });
         await node.PutAsync(Bytes("k"), Bytes("v"));
         long before = node.Node.IdleShardMaintenance.LookCount;
         for (int look = 1; look <= 8; look++)
@@ -185,7 +186,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task The_empty_key_and_the_empty_value_are_allowed()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
 
         await node.PutAsync(default, default);
 
@@ -213,7 +214,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task A_get_on_the_leader_completes_synchronously_and_allocates_only_its_value()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         byte[] key = Bytes("key");
         await node.PutAsync(key, new byte[100]);
         for (int i = 0; i < 50; i++)
@@ -232,7 +233,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task Compare_and_set_writes_only_if_the_expected_value_matches()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         byte[] key = Bytes("k");
 
         Assert.That(await node.CompareAndSetAsync(key, Bytes("x"), Bytes("a")), Is.False, "absent, a value expected");
@@ -249,7 +250,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task Of_many_compare_and_sets_from_one_value_exactly_one_wins()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         byte[] key = Bytes("k");
         for (int round = 0; round < 20; round++)
         {
@@ -263,7 +264,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task A_scan_is_in_key_order_over_all_shards_both_ways_and_stops_at_its_limit()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 5 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 5 });
         string[] keys = [.. Enumerable.Range(0, 100).Select(static i => $"k{i:D2}")];
         await Task.WhenAll(keys.Select(key => node.PutAsync(Bytes(key), Bytes(key)).AsTask()));
         string[] all = [.. keys.Select(static key => $"{key}={key}")];
@@ -284,7 +285,7 @@ public sealed class SingleNodeTests
     public async Task A_scan_reads_the_snapshot_taken_at_its_first_MoveNext()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 4, Limits = new Limits { ScanPageBytesMax = 1024 } });
+            new ShardForgeConfig { Durable = false, ShardCount = 4, Limits = new Limits { ScanPageBytesMax = 1024 } });
         byte[] value = new byte[500];
         for (int i = 0; i < 40; i++)
             await node.PutAsync(Bytes($"k{i:D2}"), value);
@@ -309,7 +310,7 @@ public sealed class SingleNodeTests
     public async Task A_batch_in_one_shard_is_written_and_the_last_operation_on_a_key_wins()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { PartitionRule = PartitionRule.UpTo((byte)'/') });
+            new ShardForgeConfig { Durable = false, PartitionRule = PartitionRule.UpTo((byte)'/') });
         await node.PutAsync(Bytes("u/3"), Bytes("old"));
         WriteBatch batch = new WriteBatch().Put(Bytes("u/1"), Bytes("a")).Put(Bytes("u/1"), Bytes("b")).Put(Bytes("u/2"), Bytes("c"))
             .Delete(Bytes("u/2")).Delete(Bytes("u/3"));
@@ -324,7 +325,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task A_cross_shard_batch_is_atomic()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 64 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 64 });
         WriteBatch batch = new();
         for (int i = 0; i < 20; i++)
             batch.Put(Bytes($"k{i:00}"), Bytes("v"));
@@ -340,7 +341,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task Input_over_a_limit_is_rejected_with_the_name_of_the_limit()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         byte[] longKey = new byte[8193];
 
         LimitExceededException? key = await Assert.ThrowsAsync<LimitExceededException>(async () => await node.PutAsync(longKey, default));
@@ -362,7 +363,7 @@ public sealed class SingleNodeTests
     public async Task An_append_that_exceeds_the_value_limit_is_rejected_with_the_name_of_the_limit()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { Limits = new Limits { ValueBytesMax = 10 } });
+            new ShardForgeConfig { Durable = false, Limits = new Limits { ValueBytesMax = 10 } });
         Assert.That(await node.AppendAsync(Bytes("k"), new byte[10]), Is.EqualTo(10));
         LimitExceededException? error = await Assert.ThrowsAsync<LimitExceededException>(
             async () => await node.AppendAsync(Bytes("k"), new byte[3]));
@@ -391,7 +392,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task A_disposed_node_throws_on_use()
     {
-        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.DisposeAsync();
         await node.DisposeAsync();
         node.Dispose();
@@ -408,7 +409,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task A_token_cancelled_before_the_call_writes_nothing()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         using CancellationTokenSource source = new();
         await source.CancelAsync();
 
@@ -420,7 +421,7 @@ public sealed class SingleNodeTests
     [Test]
     public async Task Status_names_the_node_and_every_shard_with_its_leader()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { NodeId = "solo", ShardCount = 3 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, NodeId = "solo", ShardCount = 3 });
 
         ClusterStatus status = node.GetStatus();
 

@@ -387,7 +387,8 @@ public sealed class SplitTests
     [Test]
     public async Task An_in_memory_node_also_splits_shards([ValueSource(nameof(Engines))] string engine)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, StorageEngine = EngineOf(engine) });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new() { Durable = false, ShardCount = 1, StorageEngine = EngineOf(engine) });
         for (int i = 0; i < 50; i++)
             await node.PutAsync(Bytes($"k{i:D2}"), Bytes($"{i}"));
         await node.SplitShardAsync(1).WaitAsync(s_splitLimit);
@@ -427,7 +428,7 @@ public sealed class SplitTests
 
     [Test]
     public void An_invalid_shard_size_is_rejected() => Assert.That(
-        async () => await ShardForgeCluster.OpenAsync(new() { MaxShardBytes = 1_000 }),
+        async () => await ShardForgeCluster.OpenAsync(new() { Durable = false, MaxShardBytes = 1_000 }),
         Throws.InstanceOf<ConfigurationException>().With.Property(nameof(ConfigurationException.Setting)).EqualTo(nameof(ShardForgeConfig.MaxShardBytes)));
 
     // Writes more entries after the split than the log retains for lagging replicas, so that a node that missed the split needs a snapshot.

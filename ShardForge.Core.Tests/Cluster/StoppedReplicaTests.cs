@@ -45,8 +45,8 @@ public sealed class StoppedReplicaTests
     [Test]
     public async Task Closing_a_replica_does_not_hide_the_one_that_has_replaced_it()
     {
-        await using ShardForgeCluster old = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
-        await using ShardForgeCluster current = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster old = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
+        await using ShardForgeCluster current = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         ReplicaTable table = new();
         table.Put(old.Node.Replicas.Single());
         Assert.That(table.All.Single(), Is.SameAs(old.Node.Replicas.Single()));

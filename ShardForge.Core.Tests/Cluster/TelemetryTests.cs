@@ -21,7 +21,7 @@ public sealed class TelemetryTests
     {
         ConcurrentQueue<Activity> ended = new();
         using ActivityListener listener = Listen(ended);
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 4 });
         using Activity outer = new Activity("request").Start();
         WriteBatch batch = new();
         for (byte i = 0; i < 64; i++)
@@ -63,7 +63,7 @@ public sealed class TelemetryTests
     {
         ConcurrentQueue<Activity> ended = new();
         using ActivityListener listener = Listen(ended);
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.PutAsync(s_key, s_key);
         Assert.That(await db.GetAsync(s_key), Is.EqualTo(s_key));
         await foreach (KeyValuePair<byte[], byte[]> entry in db.ScanAsync(KeyRange.All))
@@ -92,7 +92,7 @@ public sealed class TelemetryTests
                 calls.Enqueue(((string)byName["db.operation.name"]!, (string?)byName.GetValueOrDefault("error.type")));
         });
         listener.Start();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, NodeId = nodeId });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1, NodeId = nodeId });
         await db.PutAsync(s_key, s_key);
         for (int i = 0; i < 100; i++)
             await db.GetAsync(s_key);
@@ -107,7 +107,7 @@ public sealed class TelemetryTests
     [Test]
     public async Task A_node_reports_its_storage_statistics_and_background_task_states()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         for (byte i = 0; i < 10; i++)
             await db.PutAsync(new[] { i }, s_key);
         NodeTelemetry telemetry = db.Node.Telemetry;

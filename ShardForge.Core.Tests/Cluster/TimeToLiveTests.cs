@@ -50,7 +50,7 @@ public sealed class TimeToLiveTests
     [Test]
     public async Task Scans_and_the_feed_report_the_expiry_time_and_the_feed_reports_the_expiry()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         FeedPosition from = await node.GetFeedPositionAsync();
         await node.PutAsync(Bytes("a"), Bytes("1"), s_hour);
         await node.PutAsync(Bytes("b"), Bytes("2"));
@@ -78,7 +78,7 @@ public sealed class TimeToLiveTests
     [Test]
     public async Task An_invalid_TTL_and_a_TTL_on_a_delete_are_rejected()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         foreach (TimeSpan life in (TimeSpan[])[TimeSpan.Zero, TimeSpan.FromTicks(-1), TimeSpan.MaxValue, TimeSpan.FromDays(36_501)])
         {
             WriteOptions options = new() { TimeToLive = life };
@@ -100,7 +100,7 @@ public sealed class TimeToLiveTests
     [Test]
     public async Task R27_A_serializable_read_modify_write_fails_if_the_value_it_read_has_expired([Values] bool readsMany)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         byte[] key = Bytes("k");
 
         // On a busy machine the value may expire before it is read. In that case, retry with a longer TTL.

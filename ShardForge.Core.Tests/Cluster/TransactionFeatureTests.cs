@@ -11,7 +11,7 @@ public sealed class TransactionFeatureTests
     [Test]
     public async Task Rollback_to_a_savepoint_undoes_later_writes()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync(), other = await node.BeginTransactionAsync();
         await transaction.PutAsync(Bytes("a"), Bytes("1"));
         TransactionSavepoint first = transaction.SetSavepoint();
@@ -34,7 +34,7 @@ public sealed class TransactionFeatureTests
     [Test]
     public async Task A_savepoint_stays_invalid_after_a_rollback_to_an_earlier_one()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync();
         TransactionSavepoint first = transaction.SetSavepoint();
         await transaction.PutAsync(Bytes("a"), Bytes("1"));
@@ -50,7 +50,7 @@ public sealed class TransactionFeatureTests
     [Test]
     public async Task A_savepoint_keeps_one_prior_value_per_key_and_no_intermediate_values()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync();
         await transaction.PutAsync(Bytes("a"), Bytes("then"));
         TransactionSavepoint savepoint = transaction.SetSavepoint();
@@ -64,7 +64,7 @@ public sealed class TransactionFeatureTests
     [Test]
     public async Task Atomic_mutations_at_the_leader_are_neither_lost_nor_applied_twice()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await Task.WhenAll(Enumerable.Range(0, 16).Select(async i =>
         {
             for (int round = 0; round < 20; round++)
@@ -87,7 +87,7 @@ public sealed class TransactionFeatureTests
     [Test]
     public async Task A_historical_read_returns_the_value_at_its_timestamp()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.WriteAsync(new WriteBatch().Put(Bytes("a"), Bytes("old")).Put(Bytes("b"), Bytes("old")));
         DateTimeOffset moment = await LaterAsync(node, DateTimeOffset.UtcNow);
         await node.WriteAsync(new WriteBatch().Put(Bytes("a"), Bytes("new")).Delete(Bytes("b")));
@@ -101,7 +101,7 @@ public sealed class TransactionFeatureTests
     [Test]
     public async Task A_commit_timestamp_can_be_used_for_a_historical_read()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         Timestamp committed;
         await using (ShardForgeTransaction writer = await node.BeginTransactionAsync())
         {
@@ -141,10 +141,10 @@ public sealed class TransactionFeatureTests
     public async Task A_timestamp_older_than_the_history_window_cannot_be_read()
     {
         Assert.That(Assert.Throws<ConfigurationException>(() =>
-            ShardForgeCluster.Open(new ShardForgeConfig { HistoryWindow = TimeSpan.FromSeconds(-1) }))!.Setting,
+            ShardForgeCluster.Open(new ShardForgeConfig { Durable = false, HistoryWindow = TimeSpan.FromSeconds(-1) }))!.Setting,
             Is.EqualTo("HistoryWindow"));
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 2, HistoryWindow = TimeSpan.Zero });
+            new ShardForgeConfig { Durable = false, ShardCount = 2, HistoryWindow = TimeSpan.Zero });
         await using ShardForgeTransaction first = await node.BeginTransactionAsync();
         await first.PutAsync(Bytes("a"), Bytes("1"));
         await first.CommitAsync();
@@ -172,7 +172,7 @@ public sealed class TransactionFeatureTests
     public async Task R28_An_open_historical_scan_retains_its_history()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, HistoryWindow = TimeSpan.Zero, Limits = new Limits { ScanPageBytesMax = 1024 } });
+            new() { Durable = false, ShardCount = 1, HistoryWindow = TimeSpan.Zero, Limits = new Limits { ScanPageBytesMax = 1024 } });
         for (int i = 0; i < 3; i++)
             await node.PutAsync(Bytes($"{i}"), new byte[1000]);
         ShardForgeTransaction holder = await node.BeginTransactionAsync();
@@ -192,7 +192,7 @@ public sealed class TransactionFeatureTests
     public async Task Versions_below_the_history_limit_are_collected_and_reads_below_it_fail([Values("lsm", "memory")] string engine)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, StorageEngine = engine == "lsm" ? StorageEngines.Lsm() : StorageEngines.InMemory() });
+            new() { Durable = false, ShardCount = 1, StorageEngine = engine == "lsm" ? StorageEngines.Lsm() : StorageEngines.InMemory() });
         for (int i = 0; i < 50; i++)
             await node.PutAsync(Bytes("a"), Bytes($"{i}"));
         await node.PutAsync(Bytes("b"), Bytes("x"));

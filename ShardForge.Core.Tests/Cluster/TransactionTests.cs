@@ -10,14 +10,15 @@ namespace ShardForge.Tests.Cluster;
 public sealed class TransactionTests(bool sendsRequests)
 {
     private async Task<ShardForgeCluster> OpenAsync() =>
-        (await ShardForgeCluster.OpenAsync(new() { ShardCount = 4, PartitionRule = PartitionRule.UpTo((byte)'/') })).WithLocks(sendsRequests);
+        (await ShardForgeCluster.OpenAsync(
+            new() { Durable = false, ShardCount = 4, PartitionRule = PartitionRule.UpTo((byte)'/') })).WithLocks(sendsRequests);
 
     // Without admission control, thousands of concurrent transactions would time out together with unknown outcomes.
     [Test]
     public async Task Each_transaction_step_passes_admission_control_unless_the_transaction_holds_locks()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { OperationTimeout = TimeSpan.FromMinutes(1) });
+            new ShardForgeConfig { Durable = false, OperationTimeout = TimeSpan.FromMinutes(1) });
         TransactionOptions options = new() { Timeout = TimeSpan.FromMinutes(1) };
 
         // A get that completes synchronously bypasses admission. A get of a value with a TTL always sends a request.
@@ -251,7 +252,7 @@ public sealed class TransactionTests(bool sendsRequests)
     {
         Microsoft.Extensions.Time.Testing.FakeTimeProvider time = new(DateTimeOffset.UnixEpoch.AddYears(55))
         { AutoAdvanceAmount = TimeSpan.FromMilliseconds(1) };
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { TimeProvider = time });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, TimeProvider = time });
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync(
             new TransactionOptions { Timeout = TimeSpan.FromSeconds(1) });
         await transaction.PutAsync(Bytes("k"), Bytes("v"));

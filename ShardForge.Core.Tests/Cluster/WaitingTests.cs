@@ -107,6 +107,7 @@ public sealed class WaitingTests
             static port => new IPEndPoint(IPAddress.Loopback, port))];
         ShardForgeConfig config = new()
         {
+            Durable = false,
             NodeId = "a",
             ListenEndPoint = addresses[0],
             Members = addresses.Select(static (address, i) => (Id: $"{(char)('a' + i)}", address)).ToDictionary(

@@ -89,7 +89,8 @@ public sealed class ColdStorageTests
         await AssertRefusedAsync(config with { ColdStorage = new() }, "either Folder or Store");
         await AssertRefusedAsync(config with { ColdStorage = new() { Store = store, CacheBytes = -1 } }, "CacheBytes");
         await AssertRefusedAsync(config with { StorageEngine = StorageEngines.Sqlite() }, "'lsm'");
-        await Assert.ThatAsync(() => OpenAsync(config with { DataDirectory = null }), Throws.InstanceOf<ConfigurationException>());
+        await Assert.ThatAsync(() => OpenAsync(config with { DataDirectory = null, Durable = false }),
+            Throws.InstanceOf<ConfigurationException>());
     }
 
     [Test]

@@ -91,6 +91,7 @@ public sealed class PlatformTests
 
         ShardForgeConfig ConfigOf(int port) => new()
         {
+            Durable = false,
             NodeId = $"n{port}",
             ListenEndPoint = new IPEndPoint(IPAddress.Loopback, port),
             Members = members,

@@ -41,7 +41,7 @@ public sealed class InstrumentTests
         listener.SetMeasurementEventCallback<double>((instrument, _, tags, _) => Note(instrument, tags));
         listener.Start();
 
-        await using (ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2, NodeId = nodeId }))
+        await using (ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 2, NodeId = nodeId }))
         {
             byte[] key = "key"u8.ToArray();
             await db.PutAsync(key, key);

@@ -27,7 +27,7 @@ public sealed class LimitsPageTests
         string[] row = new ReferencePage("limits.md").Rows("Fixed limits of SQL")
             .Single(each => each[0].StartsWith(limit, StringComparison.Ordinal));
         int size = int.Parse(row[1], NumberStyles.AllowThousands, CultureInfo.InvariantCulture);
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using DbCommand fits = db.Sql.CreateCommand(s_statements[limit](size));
         await using DbCommand tooLarge = db.Sql.CreateCommand(s_statements[limit](size + 1));
 

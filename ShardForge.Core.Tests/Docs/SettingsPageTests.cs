@@ -53,7 +53,7 @@ public sealed partial class SettingsPageTests
     [Test]
     public async Task Every_session_setting_is_listed_with_its_default()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using DbCommand show = db.Sql.CreateCommand("show all");
         await using DbDataReader reader = await show.ExecuteReaderAsync();
         List<string> actual = [];

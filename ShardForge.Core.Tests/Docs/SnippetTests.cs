@@ -43,7 +43,7 @@ public sealed class SnippetTests
     public async Task The_first_program_keeps_its_index_and_pages_in_order()
     {
         await new CustomerBookTests().The_index_follows_a_customer_who_moves_also_while_a_node_is_lost();
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         CustomerBook customers = new(db);
         foreach (int id in new[] { 9, 10, 2, 1_000_000, 3 })
             await customers.SaveAsync(new Customer(id, $"n{id}", id % 2 == 0 ? "a" : "a/b"));
@@ -60,7 +60,7 @@ public sealed class SnippetTests
     [Test]
     public async Task The_recipe_for_exactly_once_works_at_its_first_start_and_goes_on_at_the_next()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         for (int start = 1; start <= 2; start++)
         {
             using CancellationTokenSource stop = new();

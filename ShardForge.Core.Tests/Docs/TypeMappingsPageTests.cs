@@ -47,7 +47,7 @@ public sealed class TypeMappingsPageTests
     [Test]
     public async Task Every_built_in_type_is_listed_and_read_as_stated()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         List<uint> listed = [];
         foreach (string[] row in s_page.Rows("Reading results"))
         {
@@ -69,7 +69,7 @@ public sealed class TypeMappingsPageTests
     [Test]
     public async Task Parameters_get_the_stated_types()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         string[][] rows = s_page.Rows("Passing parameters");
         Assert.That(rows, Is.Not.Empty);
         foreach (string[] row in rows)

@@ -83,7 +83,7 @@ public sealed class EncryptionTests
     public async Task A_trial_restore_writes_no_plain_text()
     {
         using TempFolder backups = new();
-        await using (ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 }))
+        await using (ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 }))
         {
             await db.PutAsync($"{Marker}-key", $"{Marker}-value");
             await db.BackupAsync(new FolderObjectStore(backups), new() { Chain = "all" });
@@ -207,7 +207,7 @@ public sealed class EncryptionTests
             ["ShardForge:Encryption:EarlierPassphrases"] = "old, with a comma",
         }).Build();
         EncryptionOptions old = new() { Passphrase = "old, with a comma" }, both = settings.GetShardForgeConfig().Encryption!;
-        Assert.That(new ShardForgeConfig { Encryption = both }.ToString(), Does.Not.Contain("comma"));
+        Assert.That(new ShardForgeConfig { Durable = false, Encryption = both }.ToString(), Does.Not.Contain("comma"));
         await using (ShardForgeCluster db = await OpenAsync(Config(folder) with { Encryption = old }))
             await db.FillAsync(Keys);
         await (await OpenAsync(Config(folder) with { Encryption = both })).DisposeAsync();

@@ -281,7 +281,7 @@ public sealed class PurgeTests
     [Test]
     public async Task A_commit_record_counts_for_a_purge_from_its_commit_on_however_late_it_was_written()
     {
-        await using ShardForgeCluster db = (await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 })).WithLocks();
+        await using ShardForgeCluster db = (await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 4 })).WithLocks();
         WriteBatch deletes = new();
         for (int i = 0; i < 20; i++)
             deletes.Delete($"{Gone}{i}");

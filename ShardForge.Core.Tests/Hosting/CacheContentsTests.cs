@@ -106,7 +106,7 @@ public sealed class CacheContentsTests
     private static async Task<TableChangeSet[]> RunAsync(string schema, params string[] statements)
     {
         using CancellationTokenSource limit = new(SqlCalls.Limit);
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync(schema);
         await using IAsyncEnumerator<TableChangeSet> feed = node.Sql.WatchTableAsync("t", FeedPosition.Now).GetAsyncEnumerator(limit.Token);
         await feed.MoveNextAsync();

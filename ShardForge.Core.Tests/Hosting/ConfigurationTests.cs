@@ -266,7 +266,12 @@ public sealed class ConfigurationTests
     [TestCase("missing.pem", null, "gives no certificate")]
     public void Unusable_TLS_files_are_rejected_at_open(string? certificate, string? key, string message)
     {
-        ShardForgeConfig config = new() { PeerTls = new PeerTlsOptions { CertificateFile = certificate, KeyFile = key, TrustedRootsFile = "missing.pem" } };
+        ShardForgeConfig config =
+            new()
+            {
+                Durable = false,
+                PeerTls = new PeerTlsOptions { CertificateFile = certificate, KeyFile = key, TrustedRootsFile = "missing.pem" },
+            };
         Assert.That(() => ShardForgeCluster.Open(config), Throws.InstanceOf<ConfigurationException>().With.Message.Contain(message));
     }
 }

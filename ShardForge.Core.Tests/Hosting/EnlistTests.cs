@@ -167,7 +167,8 @@ public sealed class EnlistTests(int nodes, bool onClientNode)
     public async Task Without_the_setting_a_scope_is_ignored_with_one_warning(bool? enlist, int warnings)
     {
         using TestLog log = new();
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Enlist = enlist, LoggerFactory = log });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new() { Durable = false, Enlist = enlist, LoggerFactory = log });
         using (NewScope())
         {
             await node.RunAsync("create table t as select 1");

@@ -31,7 +31,7 @@ public sealed class FeedNameTests
     public async Task A_cache_and_a_consumer_go_with_the_name(
         [Values("exchanged", "created again", "schemas exchanged", "search path")] string way, [Values] bool isDown, [Values] bool isOne)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await CreateAsync(node);
         await ReplaceUnderAsync(node, node, way, isDown, isOne);
     }
@@ -48,7 +48,7 @@ public sealed class FeedNameTests
     [Test]
     public async Task A_consumer_that_is_behind_gets_no_change_of_the_replaced_database([Values] bool isOfRelease05)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await CreateAsync(node);
         Total total = new(node);
         await using (await StartAsync(node, total, isOne: true))
@@ -69,7 +69,7 @@ public sealed class FeedNameTests
     [Test]
     public async Task A_consumer_starts_over_in_a_database_that_is_restored_under_its_name([Values] bool isDown)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await CreateAsync(node);
         MemoryStore store = new();
         await node.BackupAsync(store, new() { Chain = "c", BytesPerSecond = 0 });
@@ -88,7 +88,7 @@ public sealed class FeedNameTests
     [Test]
     public async Task A_call_during_which_the_names_are_exchanged_is_rolled_back()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await CreateAsync(node);
         await RunAsync(node, "copy", "create table seen as table total with no data");
         Total total = new(node);
@@ -113,7 +113,7 @@ public sealed class FeedNameTests
     [Test]
     public async Task A_consumer_waits_for_the_name_and_misses_nothing_if_its_database_gets_it_back()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await CreateAsync(node);
         Total total = new(node);
         await using TestHost host = await StartAsync(node, total, isOne: true);
@@ -135,7 +135,7 @@ public sealed class FeedNameTests
     public async Task A_stream_continues_under_the_name_with_a_reset(string way, bool isDown)
     {
         using CancellationTokenSource limit = new(SqlCalls.Limit);
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await CreateAsync(node);
         ShardForgeDataSource shop = node.Sql.ForDatabase("shop");
         FeedPosition start = await node.GetFeedPositionAsync();
@@ -160,7 +160,7 @@ public sealed class FeedNameTests
     public async Task A_stream_that_has_stopped_between_the_two_renames_of_an_exchange_gets_a_reset()
     {
         using CancellationTokenSource limit = new(SqlCalls.Limit);
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await CreateAsync(node);
         await RunAsync(node, "shop", "alter schema public rename to broken");
         FeedPosition between = await node.GetFeedPositionAsync();

@@ -66,7 +66,7 @@ public sealed class HostConnectionStringTests
     [Test]
     public async Task A_node_without_a_logger_says_so_and_is_healthy()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         Assert.That((await node.Admin.GetStatusAsync()).Recommendations, Has.One.Contains("without a logger"));
         Assert.That(node.GetStatus().Health, Is.EqualTo(ClusterHealth.Healthy));
     }

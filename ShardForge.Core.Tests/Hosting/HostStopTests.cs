@@ -17,7 +17,8 @@ public sealed class HostStopTests
         using TestLog log = new();
         TaskCompletionSource running = new();
         await using TestHost host = await TestHost.StartAsync(services => services.AddSingleton(running)
-            .AddShardForge(new ShardForgeConfig { ShardCount = 1, LoggerFactory = log }).AddShardForgeLeaderService<Stubborn>("job"));
+            .AddShardForge(
+                new ShardForgeConfig { Durable = false, ShardCount = 1, LoggerFactory = log }).AddShardForgeLeaderService<Stubborn>("job"));
         await running.Task.WaitAsync(SqlCalls.Limit);
         await host.Host.StopAsync(new CancellationToken(canceled: true));
         Assert.That(log.With("Node node-1")[^1], Does.EndWith("stopped"));
@@ -62,7 +63,7 @@ public sealed class HostStopTests
         using TestLog log = new();
         Worker worker = new();
         TestHost host = await TestHost.StartAsync(services => services.AddHostedService(_ => worker)
-            .AddShardForge(new ShardForgeConfig { ShardCount = 1, LoggerFactory = log })
+            .AddShardForge(new ShardForgeConfig { Durable = false, ShardCount = 1, LoggerFactory = log })
             .Configure<HostOptions>(options => options.BackgroundServiceExceptionBehavior = behavior));
 
         // A second stop would throw the service's exception again.
@@ -85,7 +86,7 @@ public sealed class HostStopTests
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 1, Durable = false });
         await using (TestHost host = await TestHost.StartAsync(services =>
-            services.AddShardForge(new ShardForgeConfig()).AddSingleton(cluster[0])))
+            services.AddShardForge(new ShardForgeConfig { Durable = false }).AddSingleton(cluster[0])))
         {
             await host.Get<IKeyValueStore>().PutAsync("a", "1");
             await host.Get<ITransactionalStore>().PutAsync("b", "2");

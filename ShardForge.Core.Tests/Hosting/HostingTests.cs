@@ -21,7 +21,7 @@ public sealed class HostingTests
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
         builder.Services.AddSingleton<UsingService>();
         builder.Services.AddHostedService(static provider => provider.GetRequiredService<UsingService>());
-        builder.Services.AddShardForge(new ShardForgeConfig { ShardCount = 1 });
+        builder.Services.AddShardForge(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         using IHost host = builder.Build();
 
         await host.StartAsync(limit.Token);
@@ -45,7 +45,7 @@ public sealed class HostingTests
         builder.Services.AddShardForge(provider =>
         {
             made++;
-            return new ShardForgeConfig { ShardCount = 1, NodeId = provider.GetRequiredService<string>() };
+            return new ShardForgeConfig { Durable = false, ShardCount = 1, NodeId = provider.GetRequiredService<string>() };
         });
         using IHost host = builder.Build();
         await host.StartAsync(limit.Token);
@@ -58,7 +58,7 @@ public sealed class HostingTests
     public async Task A_bad_setting_fails_the_start_of_the_host_and_names_the_setting()
     {
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
-        builder.Services.AddShardForge(new ShardForgeConfig { NodeId = "" });
+        builder.Services.AddShardForge(new ShardForgeConfig { Durable = false, NodeId = "" });
         using IHost host = builder.Build();
         ConfigurationException error = (await Assert.ThrowsAsync<ConfigurationException>(() => host.StartAsync()))!;
         Assert.That(error.Setting, Is.EqualTo(nameof(ShardForgeConfig.NodeId)));
@@ -68,8 +68,8 @@ public sealed class HostingTests
     public void A_second_node_in_one_container_is_refused()
     {
         ServiceCollection services = new();
-        services.AddShardForge(new ShardForgeConfig());
-        Assert.That(() => services.AddShardForge(new ShardForgeConfig()), Throws.InvalidOperationException);
+        services.AddShardForge(new ShardForgeConfig { Durable = false });
+        Assert.That(() => services.AddShardForge(new ShardForgeConfig { Durable = false }), Throws.InvalidOperationException);
     }
 
     [Test]
@@ -78,7 +78,7 @@ public sealed class HostingTests
         using CancellationTokenSource limit = new(s_patience);
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
         builder.Services.AddLogging();
-        builder.Services.AddShardForge(new ShardForgeConfig { ShardCount = 2 });
+        builder.Services.AddShardForge(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         builder.Services.AddHealthChecks().AddShardForge();
         using IHost host = builder.Build();
         await host.StartAsync(limit.Token);
@@ -111,7 +111,7 @@ public sealed class HostingTests
         using CancellationTokenSource limit = new(s_patience);
         string nodeId = $"metrics-{Guid.NewGuid():N}";
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
-        builder.Services.AddShardForge(new ShardForgeConfig { ShardCount = 3, NodeId = nodeId });
+        builder.Services.AddShardForge(new ShardForgeConfig { Durable = false, ShardCount = 3, NodeId = nodeId });
         using IHost host = builder.Build();
 
         Dictionary<string, int> recorded = [];

@@ -80,7 +80,7 @@ public sealed class LeaderElectionTests
     [Test]
     public async Task A_commit_that_has_passed_its_check_fails_once_the_next_leader_has_started()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         ShardForgeTransaction paused = null!;
         await node.RunAsLeaderAsync("job", async token =>
         {

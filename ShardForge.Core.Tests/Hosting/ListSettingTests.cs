@@ -84,7 +84,7 @@ public sealed class ListSettingTests
     [Test]
     public async Task A_cluster_setting_says_how_it_has_read_a_doubtful_list()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         Assert.That((await node.Admin.SetSettingAsync("replica.forbid", "zone=a|zone=b")).Text, Does.Contain("no node can have"));
         Assert.That((await node.Admin.SetSettingAsync("replica.forbid", "zone=a zone=b")).Text, Does.Not.Contain("Warning"));
         Assert.That((await node.Admin.SetSettingAsync("node.drained", "[n1, n2]")).Text, Does.Contain("the ids '[n1' and 'n2]'"));

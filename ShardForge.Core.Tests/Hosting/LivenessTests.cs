@@ -21,6 +21,7 @@ public sealed class LivenessTests
         builder.Services.AddShardForge(
             new ShardForgeConfig
             {
+                Durable = false,
                 NodeId = "n1",
                 ListenEndPoint = (IPEndPoint)members["n1"],
                 Members = members,

@@ -58,7 +58,8 @@ public sealed class SlowConsumerTests
 
     private static async Task<ShardForgeCluster> OpenAsync()
     {
-        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new() { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
         await node.RunAsync("create database shop");
         await RunAsync(node, "create table t (id int primary key)");
         return node;

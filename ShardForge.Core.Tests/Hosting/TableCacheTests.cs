@@ -154,7 +154,7 @@ public sealed class TableCacheTests
 
     private static async Task<ShardForgeCluster> OpenAsync(string schema)
     {
-        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, Enlist = true });
+        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1, Enlist = true });
         await node.RunAsync(schema);
         return node;
     }

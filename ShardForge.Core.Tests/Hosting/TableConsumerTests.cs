@@ -17,7 +17,7 @@ public sealed class TableConsumerTests
     [Test]
     public async Task A_consumer_outlives_a_table_that_is_missing_renamed_or_replaced_by_a_view([Values] bool onOneCopy)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         Mirror mirror = new();
         await using TestHost host = await StartAsync(node, mirror, onOneCopy);
         (string Statement, string Rows)[] steps =
@@ -43,7 +43,7 @@ public sealed class TableConsumerTests
     [Test]
     public async Task A_table_with_the_same_name_in_lower_case_does_not_take_a_consumer_over([Values] bool onOneCopy)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync(Create);
         Mirror mirror = new();
         await using (await StartAsync(node, mirror, onOneCopy))
@@ -61,7 +61,7 @@ public sealed class TableConsumerTests
     [Test]
     public async Task A_set_ends_where_the_columns_change()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync(Create);
         Mirror mirror = new();
         await using (await StartAsync(node, mirror, onOneCopy: true))
@@ -76,7 +76,7 @@ public sealed class TableConsumerTests
     [Test]
     public async Task A_consumer_on_one_copy_resumes_after_its_position_although_its_table_was_renamed()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync($"""{Create}; create table other ("Id" int primary key, n int); insert into other values (7, 7)""");
         Mirror mirror = new();
         await using (await StartAsync(node, mirror, onOneCopy: true))
@@ -95,7 +95,7 @@ public sealed class TableConsumerTests
     [Test, Category("Slow")]
     public async Task A_failing_consumer_is_started_again_where_it_failed_and_health_names_it([Values] bool onOneCopy)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync(Create);
         Mirror mirror = new();
         await using TestHost host = await StartAsync(node, mirror, onOneCopy);
@@ -112,7 +112,7 @@ public sealed class TableConsumerTests
     [Test, Category("Slow")]
     public async Task Health_names_the_nearest_table_of_a_wrong_name()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync(Create);
         await using TestHost host = await StartAsync(node, new Mirror(), onOneCopy: false, table: "Itms");
         Assert.That(await TestHost.UntilFailingAsync(node), Does.Contain("Did you mean \"Items\"?"));
@@ -147,7 +147,7 @@ public sealed class TableConsumerTests
     [Test]
     public async Task Effects_commit_with_the_position_or_not_at_all([Values("sql", "ef", "ef with retries")] string way)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 2 });
         await node.RunAsync($"""{Create}; {CreateTotal}; insert into "Items" values (0, 100)""");
         int calls = 0;
         await using TestHost host = await StartTotalAsync(node, way, fails: () => Interlocked.Increment(ref calls) % 2 == 1);

@@ -118,7 +118,7 @@ public sealed class TableDeliveryTests
 
     private static async Task<ShardForgeCluster> OpenAsync(string schema)
     {
-        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync(schema);
         return node;
     }

@@ -97,7 +97,7 @@ public sealed class TableFeedTests
     public async Task A_move_is_no_reset_unless_it_may_have_changed_values()
     {
         using CancellationTokenSource limit = new(SqlCalls.Limit);
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 2 });
         await node.RunAsync("create table t (id int primary key, v text); insert into t values (1, 'a'), (2, 'b'), (3, 'c')");
         await using IAsyncEnumerator<TableChangeSet> feed =
             node.Sql.WatchTableAsync("t", await node.GetFeedPositionAsync()).GetAsyncEnumerator(limit.Token);
@@ -121,7 +121,7 @@ public sealed class TableFeedTests
     [Test]
     public async Task Capitals_need_no_quotes_and_a_wrong_name_is_told_the_nearest_table()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync("""
             create schema shop; create schema "Sales"; create table shop."Items" as select 1 n; create table "Sales".items as select 2 n;
             create table "Sales"."Orders" as select 3 n; create view big as select * from shop."Items" where n > 1
@@ -140,7 +140,7 @@ public sealed class TableFeedTests
     public async Task Renaming_a_value_of_an_enum_is_a_reset([Values("mood", "mood[]", "pair", "checked")] string type)
     {
         using CancellationTokenSource limit = new(SqlCalls.Limit);
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync($"""
             create type mood as enum ('glad'); create type other as enum ('x'); create type pair as (m mood); create domain checked mood;
             create table t (id int primary key, v {type})

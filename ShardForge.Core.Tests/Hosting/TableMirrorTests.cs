@@ -13,7 +13,7 @@ public sealed class TableMirrorTests
     private ShardForgeCluster _node = null!;
 
     [SetUp]
-    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new());
+    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
 
     [TearDown]
     public async Task CloseAsync() => await _node.DisposeAsync();

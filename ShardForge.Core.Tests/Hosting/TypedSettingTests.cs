@@ -163,7 +163,7 @@ public sealed class TypedSettingTests
     {
         using TestLog log = new();
         Assert.Throws<ConfigurationException>(
-            () => ShardForgeCluster.Open(new() { ClusterSecret = secret, ShardCount = 0, LoggerFactory = log }));
+            () => ShardForgeCluster.Open(new() { Durable = false, ClusterSecret = secret, ShardCount = 0, LoggerFactory = log }));
         Assert.That(log.With("ClusterSecret"), Has.One.Contains("placeholder").And.None.Contains(secret));
     }
 

@@ -21,6 +21,7 @@ public sealed class RenewedCertificateTests
         File.CreateSymbolicLink(key, "..data/tls.key");
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             ShardCount = 1,
             Postgres = new() { EndPoint = new(IPAddress.Loopback, 0), CertificateFile = certificate, KeyFile = key, TrustLocal = true },
         });

@@ -133,14 +133,18 @@ internal sealed class TlsTests
         using X509Certificate2 authority = TestCertificates.Authority("a"), own = TestCertificates.SignedBy(authority, "n1");
         using X509Certificate2 withoutKey = X509CertificateLoader.LoadCertificate(own.RawData);
         Assert.That(
-            () => ShardForgeCluster.Open(new() { PeerTls = new() { Certificate = () => own } }),
+            () => ShardForgeCluster.Open(new() { Durable = false, PeerTls = new() { Certificate = () => own } }),
             Throws.InstanceOf<ConfigurationException>());
         Assert.That(
-            () => ShardForgeCluster.Open(new() { PeerTls = new() { Certificate = () => withoutKey, TrustedRoots = () => [authority] } }),
+            () => ShardForgeCluster.Open(
+                new() { Durable = false, PeerTls = new() { Certificate = () => withoutKey, TrustedRoots = () => [authority] } }),
             Throws.InstanceOf<ConfigurationException>());
         Assert.That(
             () => ShardForgeCluster.Open(new()
-            { PeerTls = new() { Certificate = static () => throw new IOException("gone"), TrustedRoots = () => [authority] } }),
+            {
+                Durable = false,
+                PeerTls = new() { Certificate = static () => throw new IOException("gone"), TrustedRoots = () => [authority] },
+            }),
                 Throws.InstanceOf<ConfigurationException>());
     }
 

@@ -50,7 +50,7 @@ internal sealed class PackedWriteTests
     [Test]
     public async Task R58_After_a_split_a_packed_write_is_resent_as_a_batch_over_both_shards()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         ShardMap before = node.Node.Transactions.Router.Maps.Current!;
         string[] keys = ["a", "b", "c"];
         await node.SplitShardAsync(before.Shards[0].Shard.Value, keys.Max(key => (int)before.PartitionRule.SlotOf(Bytes(key)).Value));

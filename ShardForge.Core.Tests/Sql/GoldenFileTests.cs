@@ -17,7 +17,7 @@ public sealed class GoldenFileTests
             return;
         }
 
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
 
         // These files take the path for large tables, and the others cover the path for small ones.
         if (file.Folder == "Definitions")

@@ -181,7 +181,7 @@ internal static class ReleasedCalls
 
     public static void Hosting(IServiceCollection services, ShardForgeConfig config)
     {
-        services.AddShardForge(config).AddShardForge(new ShardForgeConfig()).AddShardForge(_ => config)
+        services.AddShardForge(config).AddShardForge(new ShardForgeConfig { Durable = false }).AddShardForge(_ => config)
             .AddShardForge(_ => new() { NodeId = "n" }, null).AddShardForge(config, default);
         services.AddShardForge(config: config, options: new());
         services.AddShardForge(

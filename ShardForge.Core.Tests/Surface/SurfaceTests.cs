@@ -10,7 +10,7 @@ public sealed class SurfaceTests
     [Test]
     public async Task Keys_and_values_can_be_strings_everywhere()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         CancellationToken token = CancellationToken.None;
         byte[] bytes = Bytes("v"), key = Bytes("key");
 
@@ -62,7 +62,7 @@ public sealed class SurfaceTests
     [Test]
     public async Task A_transaction_takes_strings_and_needs_no_result()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await db.RunInTransactionAsync(async (transaction, token) =>
         {
             await transaction.GetForUpdateAsync(["a", "b"], token);
@@ -78,7 +78,7 @@ public sealed class SurfaceTests
     [Test]
     public async Task Code_that_takes_the_interface_runs_on_a_cluster_and_on_another_store()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         Recorded recorded = new(db);
         foreach (ITransactionalStore store in new ITransactionalStore[] { db, recorded })
         {
@@ -94,7 +94,7 @@ public sealed class SurfaceTests
     [Test]
     public async Task A_transaction_rejects_a_read_at_a_timestamp_other_than_its_own()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeTransaction transaction = await db.BeginTransactionAsync();
         DateTimeOffset at = DateTimeOffset.UtcNow;
         foreach (ReadOptions options in new ReadOptions[] { new() { At = at }, new() { AtTimestamp = transaction.SnapshotTimestamp },

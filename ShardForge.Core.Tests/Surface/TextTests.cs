@@ -12,7 +12,7 @@ public sealed class TextTests
     [Test]
     public async Task Text_with_a_lone_surrogate_is_rejected_by_every_call_with_its_position()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeTransaction transaction = await node.BeginTransactionAsync();
         WriteBatch batch = new();
         Func<Task>[] calls =
@@ -41,7 +41,7 @@ public sealed class TextTests
     [Test]
     public async Task A_supplementary_plane_character_is_ordinary_text()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.PutAsync("user/\U0001F600", "\U0001F9E1");
         Assert.That(await node.GetStringAsync("user/\U0001F600"), Is.EqualTo("\U0001F9E1"));
     }

@@ -195,7 +195,7 @@ internal sealed class PagedReadTests
     [Test]
     public async Task Local_scans_order_keys_with_long_common_parts_and_read_overlapping_ranges()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 5 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 5 });
         SortedDictionary<byte[], byte[]> rows = new(ByteOrder.Instance);
         for (int n = 0; n < 100; n += 2)
             rows[Long(n)] = [(byte)n];

@@ -11,7 +11,7 @@ public sealed class ShardFenceTests
     public async Task R47_A_commit_fails_where_a_shard_that_it_writes_has_a_newer_fence(
         [Values] bool writesBoth, [Values] bool hasOtherReads, [Values] bool isChanged)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         StoreClient client = node.Sql.Engine.Client;
         ClientTransaction writer = await client.BeginTransactionAsync(options: null, CancellationToken.None);
         writer.PutOwned(Key("row"u8, Lower), [1]);

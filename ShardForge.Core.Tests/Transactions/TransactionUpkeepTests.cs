@@ -134,7 +134,7 @@ internal sealed class TransactionUpkeepTests
     [Test]
     public async Task The_status_counts_the_records_of_decided_transactions()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 4 });
         Assert.That(CountRecords(), Is.Zero);
         WriteBatch batch = new();
         for (int i = 0; i < 40; i++)

@@ -157,7 +157,7 @@ internal sealed class ValidatedIntervalTests
     [Test]
     public async Task R16_A_serializable_scan_conflicts_exactly_with_writes_up_to_its_last_key([Values(1, 4)] int shards)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = shards });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = shards });
         byte prefix = 0;
         (bool Reverse, int? Limit, int Taken, int First, int Last)[] scans =
             [(false, 2, 9, 1, 4), (true, 2, 9, 4, 7), (false, null, 1, 1, 2), (true, null, 1, 6, 7), (true, 4, 9, 1, 7)];

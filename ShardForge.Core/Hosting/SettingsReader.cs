@@ -125,6 +125,7 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.NodeId)] = static (config, value) => config with { NodeId = value.Text() },
         [nameof(ShardForgeConfig.DataDirectory)] = static (config, value) =>
             config with { DataDirectory = value.IsNull ? null : value.Text() },
+        [nameof(ShardForgeConfig.Durable)] = static (config, value) => config with { Durable = value.Flag() },
         [nameof(ShardForgeConfig.LogDirectory)] = static (config, value) =>
             config with { LogDirectory = value.IsNull ? null : value.Text() },
         [nameof(ShardForgeConfig.ShardDirectories)] = static (config, value) => config with

@@ -241,6 +241,7 @@ internal sealed class NodeRuntime
             environment = await NodeEncryption.UnlockAsync(config, environment, cancellationToken).ConfigureAwait(false);
             RemovedDirectory.Empty(config, environment);
             ShardForgeConfig own = LocalHost.WithRole(config, environment);
+            own.ValidateDurability();
             NodeRuntime node = new(own, await NodeEncryption.PrepareAsync(own, environment, cancellationToken).ConfigureAwait(false));
             try
             {

@@ -66,7 +66,7 @@ try
 
     long started = Stopwatch.GetTimestamp();
     await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(
-        new ShardForgeConfig { ShardCount = 3, StorageEngine = StorageEngines.InMemory() });
+        new ShardForgeConfig { Durable = false, ShardCount = 3, StorageEngine = StorageEngines.InMemory() });
     RestoreInfo info = await restored.RestoreAsync(store, new RestoreOptions { Chain = "nightly", At = before, Encryption = encryption });
     (int accounts, long sum) = await new Bank(restored).CountAsync();
     Say(

@@ -45,7 +45,7 @@ public sealed class NodeAddressTests
     {
         ShardForgeConfig config = s_named with { StorageNodes = "a=127.0.0.1:7400, b=10.0.0.2:7400" };
         Assert.That(Resolve(config), Is.EqualTo("a at 127.0.0.1:7400"));
-        Assert.That(Resolve(config with { DataDirectory = null }), Is.EqualTo("client"));
+        Assert.That(Resolve(config with { DataDirectory = null, Durable = false }), Is.EqualTo("client"));
         Assert.That(Resolve(config with { NodeId = "worker" }), Is.EqualTo("client"));
         Assert.That(Resolve(config with { ListenEndPoint = s_first }), Is.EqualTo("client"));
         Assert.That(Resolve(config, new("old", IsMember: true, s_first)), Is.EqualTo("old at 10.0.0.1:7400"));
@@ -54,7 +54,7 @@ public sealed class NodeAddressTests
     [Test]
     public void R139_Only_a_node_with_a_fixed_port_that_names_nobody_else_listens_for_former_peers()
     {
-        ShardForgeConfig sole = new() { NodeId = "a", ListenEndPoint = s_first };
+        ShardForgeConfig sole = new() { Durable = false, NodeId = "a", ListenEndPoint = s_first };
         ShardForgeConfig[] founders =
         [
             sole, sole with { Members = new Dictionary<string, EndPoint> { ["a"] = s_first } },
@@ -74,7 +74,7 @@ public sealed class NodeAddressTests
     [Test]
     public void R162_A_node_does_not_ask_its_own_address_whether_its_cluster_is_the_right_one()
     {
-        ShardForgeConfig joining = new() { NodeId = "a", Join = [s_first, s_second] };
+        ShardForgeConfig joining = new() { Durable = false, NodeId = "a", Join = [s_first, s_second] };
         Assert.That(Show(joining), Is.EqualTo("Join: 10.0.0.1:7400 10.0.0.2:7400"));
         Assert.That(Show(joining with { ListenEndPoint = s_first }), Is.EqualTo("Join: 10.0.0.2:7400 and itself"));
         Assert.That(Show(joining with { AdvertisedEndPoint = s_second }), Is.EqualTo("Join: 10.0.0.1:7400 and itself"));

@@ -125,7 +125,7 @@ public sealed class ScaleInTests
         await copies.StartAsync(copies.Listing(1, 2, 3), 1, 2, 3);
         foreach (int[] workers in (int[][])[[4, 5], [4, 6]])
         {
-            await copies.StartAsync(copy => copies.Joining(copy) with { DataDirectory = null }, workers);
+            await copies.StartAsync(copy => copies.Joining(copy) with { DataDirectory = null, Durable = false }, workers);
             await copies.WriteAndVerifyAsync();
             await copies.StopAsync(workers);
             await copies.UntilAsync(static status => status is { Nodes.Count: 3, Health: ClusterHealth.Healthy }, "three members");
@@ -143,7 +143,8 @@ public sealed class ScaleInTests
         await using ServiceCopies copies = new();
         await copies.StartAsync(copies.Listing(1, 2, 3), 1, 2, 3);
         await copies.WriteAndVerifyAsync();
-        await Assert.ThatAsync(() => copies.DeployAsync(copy => copies.Listing(1, 2, 3)(copy) with { DataDirectory = null }, 3),
+        await Assert.ThatAsync(() => copies.DeployAsync(copy => copies.Listing(1, 2, 3)(copy)
+            with { DataDirectory = null, Durable = false }, 3),
             Throws.TypeOf<ConfigurationException>().With.Message.Contains("has no DataDirectory"));
 
         await copies.DeployAsync(copies.Listing(1, 2, 3), 3);
@@ -155,7 +156,7 @@ public sealed class ScaleInTests
     public async Task R137_Replicas_and_votes_move_from_memory_to_disks()
     {
         await using ServiceCopies copies = new();
-        await copies.StartAsync(copy => copies.Listing(1, 2, 3)(copy) with { DataDirectory = null }, 1, 2, 3);
+        await copies.StartAsync(copy => copies.Listing(1, 2, 3)(copy) with { DataDirectory = null, Durable = false }, 1, 2, 3);
         await copies.WriteAndVerifyAsync();
         await copies.StartAsync(copies.Joining, 4);
         await copies[4].UntilProblemAsync(HealthProblemKinds.Placement, static problem => problem.Text.Contains("no DataDirectory"));

@@ -60,7 +60,7 @@ public sealed class DirectoryTests
         await RefusedAsync(s_spread with { ShardDirectories = [s_a, " "] }, "ShardDirectories", "blank");
         await RefusedAsync(s_spread with { LogDirectory = "/data/log" }, "LogDirectory", "overlaps");
         await RefusedAsync(s_spread with { LogDirectory = "/other" }, "LogDirectory", "Move them away");
-        await RefusedAsync(s_spread with { DataDirectory = null }, "LogDirectory", "in memory");
+        await RefusedAsync(s_spread with { DataDirectory = null, Durable = false }, "LogDirectory", "in memory");
         foreach ((string disk, ShardForgeConfig config, string setting, string text) in new[]
         {
             (s_b, s_spread, "ShardDirectories", "not mounted"),

@@ -145,7 +145,7 @@ public sealed class EngineLifeTests
     }
 
     private static Task<ShardForgeCluster> OpenInMemoryAsync(SlowEngines engines) => ShardForgeCluster.OpenAsync(
-        new ShardForgeConfig { ShardCount = 1, StorageEngine = engines, OperationTimeout = Patience, LocalAdministration = false });
+        new() { Durable = false, ShardCount = 1, StorageEngine = engines, OperationTimeout = Patience, LocalAdministration = false });
 
     // With its loops running, the node would open the child by itself.
     private static async Task<SplitChildren> StopLoopsAsync(ShardForgeCluster node)

@@ -12,7 +12,7 @@ namespace ShardForge.Tests.Cluster.Disks;
 public sealed class ScrubTests
 {
     private static readonly ShardForgeConfig s_config =
-        new() { DataDirectory = "/data", ShardCount = 1, OperationTimeout = Patience, ScrubBytesPerSecond = null };
+        new() { Durable = false, DataDirectory = "/data", ShardCount = 1, OperationTimeout = Patience, ScrubBytesPerSecond = null };
 
     [Test]
     public async Task A_pass_shows_its_progress()

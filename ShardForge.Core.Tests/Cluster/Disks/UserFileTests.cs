@@ -80,7 +80,7 @@ public sealed class UserFileTests
     {
         using TempFolder folder = new();
         FolderObjectStore store = new(folder);
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.PutAsync("k", "1");
         string old = (await db.BackupAsync(store, new BackupOptions { Chain = "c" })).Name;
         string[] users =
@@ -103,6 +103,7 @@ public sealed class UserFileTests
         IPEndPoint address = new(IPAddress.Parse("127.0.0.2"), ((IPEndPoint)reserved.LocalEndpoint).Port);
         ShardForgeConfig config = new()
         {
+            Durable = false,
             ShardCount = 1,
             Postgres = new() { EndPoint = address, UnixSocketDirectory = folder, TrustLocal = true },
         };

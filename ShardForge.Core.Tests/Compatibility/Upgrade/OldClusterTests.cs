@@ -135,7 +135,7 @@ public sealed class OldClusterTests
         Dictionary<string, string> content = await cluster["n1"].AskAsync<Dictionary<string, string>>("content");
         await cluster.StopAllAsync(isKilled: true);
 
-        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster target = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using StoppedNode first = StoppedNode.Open(cluster.DirectoryOf("n1")), second = StoppedNode.Open(cluster.DirectoryOf("n2"));
         await (await ClusterRecovery.PlanAsync([first, second], assumeIdle: true)).CopyToAsync(target.Admin);
         Assert.That(await target.ScanAsync(KeyRange.All)

@@ -171,7 +171,7 @@ public sealed class StoreContractTests(StoreKind kind)
     [Test]
     public async Task A_backup_can_be_restored()
     {
-        ShardForgeConfig config = new() { StorageEngine = StorageEngines.InMemory() };
+        ShardForgeConfig config = new() { Durable = false, StorageEngine = StorageEngines.InMemory() };
         BackupEncryption encryption = BackupEncryption.FromPassphrase("correct horse");
         await using ShardForgeCluster source = await ShardForgeCluster.OpenAsync(config);
         for (int i = 0; i < 300; i++)

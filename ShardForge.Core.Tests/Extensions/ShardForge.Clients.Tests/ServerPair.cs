@@ -17,6 +17,7 @@ internal sealed class ServerPair(ShardForgeCluster node) : IAsyncDisposable
     {
         ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             Postgres = new PostgresListenerOptions { EndPoint = new(IPAddress.Loopback, 0), AdministratorPassword = Server.Password },
         });
         await node.WaitUntilReadyAsync();

@@ -15,7 +15,7 @@ public sealed class ActionTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2, OperationTimeout = TimeSpan.FromMinutes(2) });
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 2, OperationTimeout = TimeSpan.FromMinutes(2) });
         await ConsoleHost.RunAsync(_node, """
             create table notes (id int primary key); create table secrets (id int primary key); create sequence numbers;
             create function add_note() returns int language sql as 'insert into notes values (9) returning id';

@@ -68,7 +68,7 @@ public sealed class ConsoleTests
         WebApplicationBuilder builder = WebApplication.CreateBuilder(new WebApplicationOptions { EnvironmentName = environment });
         builder.WebHost.UseUrls("http://127.0.0.1:0");
         builder.Logging.ClearProviders();
-        builder.Services.AddShardForge(new ShardForgeConfig());
+        builder.Services.AddShardForge(new ShardForgeConfig { Durable = false });
         if (hasPolicy)
         {
             builder.Services.AddAuthentication("header").AddScheme<AuthenticationSchemeOptions, HeaderAuthentication>("header", null);

@@ -17,7 +17,7 @@ public sealed class LargeClusterTests
     [Test]
     public async Task Every_page_needs_less_than_a_megabyte()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ConsoleHost host = await StartAsync(node, new ShardForgeConsoleOptions { ShowData = true });
         using ConsoleClient client = new(host.Root);
         int frame = 0;
@@ -48,7 +48,7 @@ public sealed class LargeClusterTests
     [TestCase(false)]
     public async Task The_texts_of_sessions_and_slow_statements_are_sent_only_with_ShowData(bool showsData)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ConsoleHost host = await StartAsync(node, new ShardForgeConsoleOptions { ShowData = showsData });
         using ConsoleClient client = new(host.Root);
         foreach (string question in new[] { "sessions", "slow" })

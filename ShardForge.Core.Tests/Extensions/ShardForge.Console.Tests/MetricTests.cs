@@ -13,7 +13,7 @@ public sealed class MetricTests
     [Test]
     public async Task A_node_counts_its_own_calls_and_not_those_of_a_namesake_in_the_same_process()
     {
-        ShardForgeConfig config = new() { ShardCount = 2, OperationTimeout = TimeSpan.FromMinutes(2) };
+        ShardForgeConfig config = new() { Durable = false, ShardCount = 2, OperationTimeout = TimeSpan.FromMinutes(2) };
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config), other = await ShardForgeCluster.OpenAsync(config);
         await node.Admin.GetMetricsAsync();
         for (int i = 0; i < 7; i++)

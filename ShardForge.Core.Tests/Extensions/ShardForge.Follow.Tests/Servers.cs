@@ -46,6 +46,7 @@ public sealed class Servers
 
         s_node ??= await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             Postgres = new PostgresListenerOptions { EndPoint = new(IPAddress.Loopback, 0), AdministratorPassword = Database.Password },
         });
         await s_node.WaitUntilReadyAsync();

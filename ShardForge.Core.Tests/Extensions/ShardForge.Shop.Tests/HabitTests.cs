@@ -8,7 +8,7 @@ public sealed class HabitTests
     [Test]
     public async Task Vectors_are_stored_and_searched()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using NpgsqlDataSource source = NpgsqlDataSource.Create(node.ConnectionString);
         await source.CreateCommand("create extension vector; create table items (embedding vector(3))").ExecuteNonQueryAsync();
         await source.CreateCommand("insert into items values ('[1,0,0]'), ('[0,1,0.5]')").ExecuteNonQueryAsync();
@@ -22,7 +22,7 @@ public sealed class HabitTests
     [Test]
     public async Task A_trigger_fills_an_outbox_and_wakes_its_reader()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using NpgsqlDataSource source = NpgsqlDataSource.Create(node.ConnectionString);
         await using NpgsqlConnection listener = await source.OpenConnectionAsync();
         await using NpgsqlCommand setUp = new("""

@@ -66,7 +66,8 @@ public sealed class MigrationSeriesTests
             new Container($"n{copy}", DnsName: null, Volume: "/data", new() { ["ShardForge__DataDirectory"] = "/data" }, ["/ready"]),
             _folder.FullName, []) { Arguments = [$"--ShardForge:StorageNodes={nodes}"] })];
         await Task.WhenAll(_pods.Select(static pod => pod.StartAsync()));
-        await using ShardForgeCluster admin = await ShardForgeCluster.OpenAsync(new() { NodeId = "admin", StorageNodes = nodes });
+        await using ShardForgeCluster admin = await ShardForgeCluster.OpenAsync(
+            new() { Durable = false, NodeId = "admin", StorageNodes = nodes });
 
         foreach (string[] series in s_series.OrderBy(_ => random.Next()))
         {

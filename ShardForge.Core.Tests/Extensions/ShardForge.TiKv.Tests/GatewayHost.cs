@@ -48,7 +48,8 @@ internal sealed class GatewayHost : IAsyncDisposable
             Settings.Select(static each => KeyValuePair.Create($"ShardForgeTiKv:{each.Key}", each.Value)));
         builder.Services.Configure<HostOptions>(static host => host.ShutdownTimeout = Timeout.InfiniteTimeSpan).AddAuthorization();
         if (SharedNode is null)
-            builder.Services.AddShardForge(new ShardForgeConfig { ShardCount = 2, OperationTimeout = TimeSpan.FromMinutes(2) });
+            builder.Services.AddShardForge(
+                new ShardForgeConfig { Durable = false, ShardCount = 2, OperationTimeout = TimeSpan.FromMinutes(2) });
         else
             builder.Services.AddSingleton(SharedNode);
         AddServices(builder.Services.AddShardForgeTiKv());

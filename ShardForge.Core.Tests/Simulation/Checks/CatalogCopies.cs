@@ -41,7 +41,7 @@ internal static class CatalogCopies
         // The job of a session that was killed may still be at work.
         if (!original.SequenceEqual(await DumpAsync(db, "shardforge"), StringComparer.Ordinal))
             return;
-        await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await restored.RestoreAsync(store, new() { Chain = Chain });
         Compare("a restored cluster", original, await DumpAsync(restored, "shardforge"));
 

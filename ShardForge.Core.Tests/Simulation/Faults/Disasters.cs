@@ -58,7 +58,8 @@ internal static class Disasters
             Report.Detail($"recovers {disaster.At}: {recovery.Report}; {string.Join(' ', recovery.Report.Shards)}");
             if (recovery.Report.AreTransactionsWhole)
                 RecoveredKeys.Check(recovery, disaster);
-            await using ShardForgeCluster recovered = await ShardForgeCluster.OpenAsync(new() { ShardCount = dice.Pick(1, 2) });
+            await using ShardForgeCluster recovered = await ShardForgeCluster.OpenAsync(
+                new() { Durable = false, ShardCount = dice.Pick(1, 2) });
             await recovery.CopyToAsync(recovered.Admin);
             if (recovery.Report.IsConsistent)
                 await Administrator.CheckTablesAsync(recovered);

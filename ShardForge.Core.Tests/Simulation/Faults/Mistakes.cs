@@ -146,7 +146,7 @@ internal static class Mistakes
     {
         (SimulatedDisk own, ShardForgeConfig settings) = (machine.Disk, machine.Settings);
         SimulatedDisk foreign = new(nemesis.Dice.Split()) { IsForeign = true };
-        ShardForgeConfig alone = new() { NodeId = machine.Name };
+        ShardForgeConfig alone = new() { Durable = false, NodeId = machine.Name };
 
         // The others must have a majority without this node, which they do not while one of them is still filling a new disk.
         await nemesis.QuietlyAsync(() => nemesis.World.UntilReadyAsync(nemesis.World.Members));

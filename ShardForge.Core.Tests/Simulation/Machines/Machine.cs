@@ -22,7 +22,7 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
     public SimulatedDisk Disk { get; set; } = new(dice.Split(), isPrepared: dice.OneIn(2));
 
     /// <summary>The settings that say who the node is and where its cluster is. The next start uses them.</summary>
-    public ShardForgeConfig Settings { get; set; } = new() { NodeId = name };
+    public ShardForgeConfig Settings { get; set; } = new() { Durable = false, NodeId = name };
 
     /// <summary>Whether the operator has done something to this node after which the cluster may refuse it.</summary>
     public bool MayBeRefused { get; set; }

@@ -59,7 +59,7 @@ internal sealed class ChainWorkload(Dice dice) : Workload
     {
         _keys = [null, BackupEncryption.FromPassphrase("first"), BackupEncryption.FromPassphrase("second")];
         for (int left = dice.Between(1, 2); left > 0; left--)
-            _sources.Add(new(await ShardForgeCluster.OpenAsync(new() { ShardCount = dice.Pick(1, 2) }), []));
+            _sources.Add(new(await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = dice.Pick(1, 2) }), []));
         Func<Task>[] steps = [BackUpAsync, BackUpAsync, BackUpAsync, BackUpAsync, PruneAsync, VerifyAsync, RestoreAsync];
         for (int left = 14; left > 0; left--)
             await (_made.Count == 0 ? BackUpAsync() : dice.Pick(steps)());
@@ -224,7 +224,7 @@ internal sealed class ChainWorkload(Dice dice) : Workload
             Progress = dice.OneIn(2) ? null : new Progress<BackupProgress>(),
         };
         Report.Detail($"restores {range} of {backup}");
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         if (backup.Key != 0 && !await IsRefusedAsync<ConfigurationException>(
             () => db.RestoreAsync(_store, options with { Encryption = _keys[dice.Pick(0, 3 - backup.Key)] })))
         {
@@ -316,7 +316,7 @@ internal sealed class ChainWorkload(Dice dice) : Workload
 
     private async Task RestoreExactlyAsync(Made backup)
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         RestoreInfo restored = await db.RestoreAsync(_store, new() { Chain = Chain, Encryption = _keys[backup.Key] });
         if (restored.Timestamp != backup.Info.Timestamp || await db.ScanAsync(KeyRange.All).CountAsync() != backup.Values.Length)
             Report.Fail($"A restore of the newest state gives {restored.Timestamp}, and not the keys of {backup}.");

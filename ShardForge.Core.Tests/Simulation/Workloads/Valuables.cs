@@ -76,7 +76,7 @@ internal sealed class Valuables(Dice dice, bool mayEncrypt = true)
     public async Task RestoreAsync(IObjectStore store, Timestamp at)
     {
         RestoreOptions all = new() { Chain = Chain, AtTimestamp = at, Encryption = Encryption };
-        await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(new() { ShardCount = dice.Pick(1, 2) });
+        await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = dice.Pick(1, 2) });
         Report.Detail($"restores {at}");
         RestoreOptions[] parts = dice.OneIn(2) ? [all] : [all with { Range = KeyRange.Prefix(Prefix) }, all with { Tables = ["vault"] }];
         foreach (RestoreOptions part in parts)

@@ -14,7 +14,7 @@ public sealed class ChangeLockTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await _node.RunAsync("""
             create table t (id int primary key, n int, body text); insert into t values (1, 0, ''), (2, 0, '');
             create function skip() returns trigger language plpgsql as 'begin return null; end'

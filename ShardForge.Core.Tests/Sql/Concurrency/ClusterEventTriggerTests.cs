@@ -36,7 +36,7 @@ public sealed class ClusterEventTriggerTests
     [Test]
     public async Task A_new_event_trigger_commits_beside_other_DDL()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create function nothing() returns event_trigger language plpgsql as 'begin end'");
         await using ShardForgeConnection creator =
             await node.OpenAsync("begin; create event trigger e on sql_drop execute function nothing()");

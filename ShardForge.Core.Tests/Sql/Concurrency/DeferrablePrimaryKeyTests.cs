@@ -18,7 +18,7 @@ public sealed class DeferrablePrimaryKeyTests
     [TestCase("update t set id = 3 - id", "update t set id = id + 1", "done", "2 3")]
     public async Task The_second_writer_of_a_key_waits_for_the_first(string first, string second, string state, string keys)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync("create table t (id int primary key deferrable); insert into t values (1), (2)");
         await using ShardForgeConnection holder = await node.OpenAsync($"begin; {first}");
 
@@ -30,7 +30,7 @@ public sealed class DeferrablePrimaryKeyTests
     [TestCase("null", "23502")]
     public async Task Adding_the_key_waits_for_a_writer_and_finds_its_row(string id, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync("create table t (id int); insert into t values (1)");
         await using ShardForgeConnection holder = await node.OpenAsync($"begin; insert into t values ({id})");
 

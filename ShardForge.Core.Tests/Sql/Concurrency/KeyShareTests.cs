@@ -13,7 +13,7 @@ public sealed class KeyShareTests
     [OneTimeSetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await _node.RunAsync("""
             create table t (id int primary key, code int unique, n int);
             create table child (id int references t, code int references t (code));

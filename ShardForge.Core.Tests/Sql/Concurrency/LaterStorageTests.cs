@@ -10,7 +10,7 @@ public sealed class LaterStorageTests
     [Test]
     public async Task A_snapshot_reads_no_index_that_was_built_after_it_in_any_of_several_rounds()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         string[] tables = ["t", "u", "v"];
         foreach (string table in tables)
             await node.RunAsync($"create table {table} (id int primary key, a int, b int[]); insert into {table} values (1, 1, '{{1}}')");
@@ -31,7 +31,7 @@ public sealed class LaterStorageTests
     [Test]
     public async Task A_snapshot_sees_the_old_rows_of_two_tables_beside_those_that_reuse_their_keys()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table t (id int primary key, v text); create index on t (v); create table u (like t including all); "
             + "insert into t values (1, 'a'), (2, 'b'); insert into u values (1, 'c')");
         await using ShardForgeConnection reader = await node.OpenAsync("begin isolation level repeatable read; select 1");

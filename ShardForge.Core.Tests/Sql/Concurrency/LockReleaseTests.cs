@@ -17,7 +17,7 @@ public sealed class LockReleaseTests
     [SetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await _node.RunAsync("create table t (id int primary key, n int); create table u (id int primary key, n int)");
     }
 

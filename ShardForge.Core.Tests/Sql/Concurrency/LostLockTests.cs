@@ -190,7 +190,7 @@ public sealed class LostLockTests
     [Test]
     public async Task A_statement_that_waits_for_the_lease_of_a_stopping_node_is_told_of_the_stop()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync("select 1");
 
         // The first lease begins with the end of an earlier one, whose row another transaction has locked.
@@ -210,7 +210,7 @@ public sealed class LostLockTests
     [Test]
     public async Task R104_An_advisory_lock_that_is_released_after_a_settled_commit_causes_no_deadlock()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("create table gate ()");
         await using ShardForgeConnection first = await node.OpenAsync("set deadlock_timeout = 1; begin; select pg_advisory_xact_lock(1)");
         await using ShardForgeConnection second = await node.OpenAsync("set deadlock_timeout = '1h'; begin; lock table gate");
@@ -261,7 +261,7 @@ public sealed class LostLockTests
     [Test]
     public async Task A_transaction_that_has_timed_out_holds_no_advisory_lock()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection hung = await node.OpenAsync("select pg_advisory_lock(8), pg_advisory_xact_lock(9)");
         await hung.RunAsync("set transaction_timeout = '1500ms'");
         await hung.RunAsync("begin; select pg_advisory_xact_lock(7), pg_advisory_xact_lock(8)");
@@ -275,7 +275,7 @@ public sealed class LostLockTests
     public async Task A_serializable_child_depends_only_on_the_existence_of_its_parent()
     {
         const string Begin = "begin isolation level serializable";
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create table customers (id int primary key, mail text unique, visits int); insert into customers values (1, 'm', 0);
             create table orders (id int primary key, customer int references customers, mail text references customers (mail))

@@ -11,7 +11,7 @@ public sealed class MovedRowTests
     [TestCase(1, false), TestCase(1, true), TestCase(3, false)]
     public async Task A_waiting_update_changes_each_surviving_row_once_and_no_newcomer(int transactions, bool stages)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection mover = await node.OpenAsync("create table t (id int primary key, tag int, n int)");
         await using ShardForgeConnection waiter = await node.Sql.OpenConnectionAsync();
         (int moving, int waiting) = (await mover.PidAsync(), await waiter.PidAsync());

@@ -103,7 +103,7 @@ public sealed class OutboxTests
     [Test]
     public async Task Transactions_end_while_a_snapshot_visits_the_sessions()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection busy = await db.OpenAsync("create table plain (n int)"), other = await db.OpenAsync("table plain");
         Thread asking = new(() => db.Node.Sql.Locks.Writers.Report(default)) { IsBackground = true };
 
@@ -124,7 +124,7 @@ public sealed class OutboxTests
     [Test]
     public async Task A_writer_whose_request_for_an_id_was_cancelled_holds_back_xmin()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.RunAsync("create table plain (n int)");
         await using ShardForgeConnection writer = await db.OpenAsync("begin; insert into plain values (1)");
         await Assert.ThatAsync(
@@ -137,7 +137,7 @@ public sealed class OutboxTests
     [Test]
     public async Task A_transaction_that_a_snapshot_has_given_up_cannot_commit()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.RunAsync(Table);
         await using ShardForgeConnection writer = await db.OpenAsync("begin; insert into outbox values (1)");
         OpenTransaction row = writer.Session.Transaction.Store!.FullId!.Row!;
@@ -152,7 +152,7 @@ public sealed class OutboxTests
     public async Task A_snapshot_fails_once_its_node_has_forgotten_the_commits_since()
     {
         const int CommitsKept = 8_192;
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.RunAsync("create table plain (n int)");
         await using ShardForgeConnection writer = await db.OpenAsync("begin; insert into plain values (1)");
         await using ShardForgeConnection old = await db.OpenAsync("begin isolation level repeatable read; table plain");
@@ -170,7 +170,7 @@ public sealed class OutboxTests
     [TestCase("= any (array(select ctid from job where id = 1))")]
     public async Task A_ctid_does_not_find_a_row_that_another_transaction_has_changed(string condition)
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.RunAsync("create table job (id int primary key, n int); insert into job select generate_series(1, 5000), 0; analyze job");
         string take = $"update job set n = n + 1 where ctid {condition} returning n";
         Assert.That(await db.RunAsync($"explain {take}"), Does.Not.Contain("Seq Scan"));
@@ -186,7 +186,7 @@ public sealed class OutboxTests
     [Test]
     public async Task Uses_of_system_columns_that_have_no_meaning_here_are_refused()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await db.RunAsync("create table t as select 1 as n");
         foreach (string text in (string[])["select ctid from t", "select ctid::text from t", "delete from t returning ctid",
             "select n from t where ctid = '(0,1)'", "create table u as select ctid as place from t", "select xmax from t",

@@ -14,7 +14,7 @@ public sealed class ParentRewriteTests
     [SetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await _node.RunAsync("""
             create table parent (id int primary key, code int unique); create table other (id int);
             create table child (id int references parent, code int references parent (code)); insert into parent values (1, 10), (2, 20)

@@ -13,7 +13,7 @@ public sealed class PendingCheckTests
     [OneTimeSetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await _node.RunAsync("""
             create table p (id int primary key, n int); insert into p values (1, 0), (2, 0);
             create table c (id int primary key, p int constraint fk references p deferrable initially deferred, n int);

@@ -11,7 +11,7 @@ public sealed class SnapshotConflictTests
     [SetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await _node.RunAsync("""
             create table t (id int primary key, code int unique, n int); create index on t (n); create table child (id int references t);
             insert into t values (1, 10, 0), (2, 20, 0)

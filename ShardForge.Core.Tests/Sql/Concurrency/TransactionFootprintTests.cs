@@ -16,7 +16,7 @@ public sealed class TransactionFootprintTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await _node.RunAsync("""
             create table t (id int primary key, n int, k int unique); insert into t values (0, 0, 0), (1, 0, 1);
             create table u (id int primary key, n int); insert into u values (0, 0), (1, 0)

@@ -13,7 +13,7 @@ public sealed class WaitOrderTests
     [SetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await _node.RunAsync("""
             create table t (id int primary key, code int unique, n int); insert into t values (1, 10, 0), (2, 20, 0); create table other ()
             """);

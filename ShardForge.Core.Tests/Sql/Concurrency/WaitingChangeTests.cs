@@ -14,7 +14,7 @@ public sealed class WaitingChangeTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await _node.RunAsync("""
             create table t (id int primary key, u int unique, n int); create index on t (n);
             insert into t values (1, 10, 0), (2, 20, 0), (3, 30, 0)

@@ -360,5 +360,5 @@ public sealed class ColocationTests
     }
 
     private static Task<ShardForgeCluster> OpenAsync(int shards = 4) =>
-        ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = shards });
+        ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = shards });
 }

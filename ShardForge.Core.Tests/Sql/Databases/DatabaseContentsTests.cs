@@ -18,7 +18,7 @@ public sealed class DatabaseContentsTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 2 });
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 2 });
         await _node.RunAsync("create role r");
         await _node.RunAsync("create database d");
     }

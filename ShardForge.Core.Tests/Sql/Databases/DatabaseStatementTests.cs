@@ -12,7 +12,7 @@ public sealed class DatabaseStatementTests
     [Test]
     public async Task A_stored_setting_is_replaced_in_its_place_and_goes_with_its_database()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync("create database d");
         (string Statement, string Settings)[] steps =
         [
@@ -38,7 +38,7 @@ public sealed class DatabaseStatementTests
     [Test]
     public async Task Statements_are_refused_for_what_they_name_or_for_who_runs_them()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync("create role owner; create role maker createdb createrole; create role boss superuser");
         await node.RunAsync("grant maker to owner");
         await node.RunAsync("create database d owner owner");
@@ -79,7 +79,7 @@ public sealed class DatabaseStatementTests
     public async Task A_rename_or_a_copy_waits_for_a_session_that_has_run_nothing(
         [Values("alter database d rename to e", "create database e template d")] string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync("create database d");
         Task running;
         await using (await node.Sql.ForDatabase("d").OpenConnectionAsync())
@@ -97,7 +97,7 @@ public sealed class DatabaseStatementTests
     public async Task The_default_database_is_created_again_with_its_options_and_is_dropped_without_them()
     {
         const string Options = "select datconnlimit, datdba::regrole::text = 'r' from pg_database where datname = 'shardforge'";
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync("create database d");
         await using (ShardForgeConnection template = await node.Sql.ForDatabase("d").OpenConnectionAsync())
             await template.RunAsync("create table t (id int)");

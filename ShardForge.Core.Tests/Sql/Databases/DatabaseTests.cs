@@ -145,7 +145,7 @@ public sealed class DatabaseTests
     [Test]
     public async Task An_owner_neither_ends_the_sessions_of_others_nor_drops_the_default_database_from_its_own()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("create role eve login; create database home owner eve; create database shared owner eve");
         await using ShardForgeConnection eve = await node.Sql.ForDatabase("home").OpenConnectionAsync(),
             other = await node.Sql.ForDatabase("shared").OpenConnectionAsync();
@@ -159,7 +159,7 @@ public sealed class DatabaseTests
     [Test]
     public async Task The_default_database_is_not_dropped_from_another_one_after_a_change_in_the_same_text()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("create table t (id int); create database home; create database spare");
         await using ShardForgeConnection home = await node.Sql.ForDatabase("home").OpenConnectionAsync();
         await using ShardForgeCommand both = new($"drop database spare; drop database \"{node.Sql.Database}\"", home);
@@ -186,7 +186,7 @@ public sealed class DatabaseTests
     [Test]
     public async Task A_session_that_force_has_missed_is_terminated_when_it_notices_the_drop([Values] bool readsRows)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("create database missed");
         ShardForgeDataSource source = node.Sql.ForDatabase("missed");
         await using ShardForgeConnection holder = await source.OpenConnectionAsync(), writer = await source.OpenConnectionAsync(),

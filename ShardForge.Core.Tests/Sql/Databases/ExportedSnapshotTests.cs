@@ -41,7 +41,7 @@ public sealed class ExportedSnapshotTests
     [Test]
     public async Task A_serializable_importer_fails_if_what_it_has_read_was_changed_before_the_import()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection exporter = await node.Sql.OpenConnectionAsync(), importer = await node.Sql.OpenConnectionAsync();
         await importer.AskAsync("create table t (id int primary key, n int); insert into t values (1, 1), (2, 1)");
         object? id = await exporter.AskAsync("begin isolation level serializable; select pg_export_snapshot()");

@@ -20,7 +20,7 @@ public sealed class TenantTests
     [Test]
     public async Task Each_schema_keeps_its_plan_and_fast_path_beside_the_others()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync(string.Concat(Enumerable.Range(0, 12).Select(static i =>
             $"create schema s{i}; create table s{i}.t (id int primary key, name text); insert into s{i}.t values (1, 'of {i}');")));
 
@@ -80,7 +80,7 @@ public sealed class TenantTests
     [Test]
     public async Task A_dropped_database_leaves_no_plans()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("create database gone");
         await node.RunInAsync("gone", $"select '{new string('x', 10_000)}'");
         long bytes = node.Node.Sql.Statements.Bytes;

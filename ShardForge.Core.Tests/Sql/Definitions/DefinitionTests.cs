@@ -10,7 +10,7 @@ public sealed class DefinitionTests
     [TestCase("insert into t values (1, 1, '[1,2)') on conflict do nothing")]
     public async Task A_conflict_in_an_index_that_is_not_ready_is_refused_as_not_supported(string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table t (a int primary key, b int unique, r int4range, exclude using gist (r with &&))");
         await node.RunAsync("insert into t values (1, 1, '[1,2)')");
         await node.RunAsync("update pg_index set indisready = false where indrelid = 't'::regclass");

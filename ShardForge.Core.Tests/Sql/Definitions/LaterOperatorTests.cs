@@ -13,7 +13,7 @@ public sealed class LaterOperatorTests
     [TestCase("alter table t add check (a::text is not null)")]
     public async Task A_cast_waits_only_for_migrations_that_use_its_type(string migration)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync(
             "create type used as enum ('x'); create table t (a used); create function made() returns used return 'x'::used");
         await using ShardForgeConnection other = await node.OpenAsync($"begin; {migration}");
@@ -33,7 +33,7 @@ public sealed class LaterOperatorTests
     [TestCase("a @> '{1}' and b is json", "a @> '{1}' and b is json", true, "done")]
     public async Task A_partition_can_repeat_a_check_from_before_intarray(string before, string after, bool isDropped, string expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync($"create table t (a int[], b text, constraint c check ({before})) partition by list (b)");
         await node.RunAsync("create extension intarray" + (isDropped ? "; drop extension intarray" : ""));
         await node.RunAsync($"create table part (a int[], b text, constraint c check ({after}))");
@@ -43,7 +43,7 @@ public sealed class LaterOperatorTests
     [Test]
     public async Task A_printed_check_keeps_the_built_in_operator_that_an_extension_hides()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table t (a int[] constraint has_one check (a @> '{1}')); create extension intarray");
         string check = await node.RunAsync("select pg_get_constraintdef(oid) from pg_constraint where conname = 'has_one'");
         await node.RunAsync($"create table restored (a int[] {check})");

@@ -18,7 +18,7 @@ public sealed class RowTypeIndexTests
     [TestCase("(id) where t is not null")]
     public async Task An_index_on_a_whole_row_is_refused(string index)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync(Objects);
 
         Assert.That(await node.RunAsync($"create index on t {index}").StateAsync(), Is.EqualTo("0A000"));
@@ -28,7 +28,7 @@ public sealed class RowTypeIndexTests
     [Test]
     public async Task An_index_can_call_a_function_that_uses_a_row_type()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync($"{Objects}; create index i on t (inside(id)); insert into t values (2, 'b')");
 
         Assert.That(await node.RunAsync("select atttypid = 'text'::regtype from pg_attribute where attrelid = 'i'::regclass"),

@@ -17,7 +17,7 @@ public sealed class StoredRowTypeTests
     [TestCase("create temp table own (n int); create table other (r own)")]
     public async Task What_would_make_stored_rows_unreadable_is_refused(string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync(Objects);
 
         Assert.That(await node.RunAsync(statement).StateAsync(), Is.EqualTo("0A000"));
@@ -28,7 +28,7 @@ public sealed class StoredRowTypeTests
     [TestCase("create view r as select 1 as a", "create or replace view r as select 1 as a, 2 as b")]
     public async Task A_row_type_gains_no_field_while_a_default_lists_its_fields(string create, string widen)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync($"{create}; create table t (id int); insert into t values (1); alter table t add item r default '(5)'");
 
         Assert.That(await node.RunAsync(widen).StateAsync(), Is.EqualTo("0A000"));

@@ -12,7 +12,7 @@ public sealed class CompositeKeyTests
     [TestCase("text", "a|a\u0001|a\u0001\u0001|a\u0001b|a\u0002|a\u0002\u0001|a\u0003|b\u0001")]
     public async Task A_primary_key_keeps_its_values_apart_and_in_order(string type, string ascending)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         string[] values = ascending.Split('|');
         string rows = string.Join(", ", values.Select(static (value, i) => $"(7, '{value}', {i})"));
         await node.RunAsync($"""

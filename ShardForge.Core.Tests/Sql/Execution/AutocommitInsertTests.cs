@@ -30,7 +30,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
     [TestCase("create schema s; set search_path = s", 9, 9, "42P01")]
     public async Task A_repeated_insert_gets_the_same_checks_as_its_first_execution(string before, int? id, int? code, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync(Table);
         Func<object?, object?, Task> insert = await WarmAsync(connection);
         await connection.RunAsync(before);
@@ -42,7 +42,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
     [Test]
     public async Task A_repeated_insert_inside_a_transaction_is_part_of_that_transaction()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync(Table);
         Func<object?, object?, Task> insert = await WarmAsync(connection);
         await connection.RunAsync("begin");
@@ -55,7 +55,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
     [Test]
     public async Task Each_autocommit_insert_has_its_own_timestamp_and_transaction_id()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync("create table t (id int primary key, at timestamptz)");
         await using ShardForgeCommand insert = new("insert into t values (@id, @at)", connection);
         insert.Parameters.AddWithValue("id", 0);
@@ -72,7 +72,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
     [Test]
     public async Task An_autocommit_insert_empties_an_on_commit_delete_rows_table()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync("create temp table t (id int primary key, code int) on commit delete rows");
         await WarmAsync(connection);
 
@@ -83,7 +83,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
     public async Task An_autocommit_insert_waits_for_a_transaction_that_has_locked_its_key_or_its_table(
         [Values("insert into t values (3, 30)", "truncate t; insert into t values (3, 30)")] string change)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync(Table);
         Func<object?, object?, Task> insert = await WarmAsync(connection);
         await using ShardForgeConnection other = await node.OpenAsync($"begin; {change}");
@@ -98,7 +98,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
     public async Task An_index_created_while_an_autocommit_insert_builds_its_row_contains_that_row()
     {
         InterruptingTime time = new();
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { TimeProvider = time });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, TimeProvider = time });
         await using ShardForgeConnection connection = await node.OpenAsync(Table);
         Func<object?, object?, Task> insert = await WarmAsync(connection);
         await using ShardForgeConnection other = await node.Sql.OpenConnectionAsync();
@@ -123,7 +123,7 @@ public sealed class AutocommitInsertTests(bool keepsCommand)
     public async Task One_of_many_concurrent_inserts_of_a_unique_value_succeeds_while_indexes_are_built()
     {
         const int Sessions = 4;
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         node.Hurry();
         await node.RunAsync(Table);
         Task changes = Task.Run(async () =>

@@ -98,7 +98,7 @@ public sealed class ConcurrencyTests
     [Test]
     public async Task Read_committed_sees_concurrent_commits_and_repeatable_read_does_not()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection reader = await node.Sql.OpenConnectionAsync();
         await using ShardForgeConnection writer = await node.Sql.OpenConnectionAsync();
         await SqlAnswers.AnswerAsync(writer, "create table t (id int primary key, a int); insert into t values (1, 0)");
@@ -122,7 +122,7 @@ public sealed class ConcurrencyTests
         [Values("update t set a = 5", "delete from t; insert into t values (1, 'one', 5)")] string change,
         [Values("on conflict (id) do update set a = 1", "on conflict (name) do update set a = 1", "on conflict do nothing")] string clause)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection reader = await node.Sql.OpenConnectionAsync();
         await using ShardForgeConnection writer = await node.Sql.OpenConnectionAsync();
         await SqlAnswers.AnswerAsync(writer,

@@ -10,7 +10,7 @@ public sealed class ConstraintTimingTests
     private ShardForgeCluster _node = null!;
 
     [SetUp]
-    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
 
     [TearDown]
     public async Task CloseAsync() => await _node.DisposeAsync();

@@ -13,7 +13,7 @@ public sealed class DataTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         _connection = await _node.Sql.OpenConnectionAsync();
         await ExecuteAsync("create table t (id int primary key, name text)");
         await ExecuteAsync("insert into t select i, 'n' || i from generate_series(1, 5000) i");

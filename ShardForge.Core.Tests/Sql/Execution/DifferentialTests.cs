@@ -21,7 +21,7 @@ public sealed class DifferentialTests
     [Test]
     public async Task An_outer_join_keeps_the_rows_whose_null_is_compared_with_an_empty_array()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
         await using DbCommand command = connection.CreateCommand();
         command.CommandText = "create table a as select 1 as id; create table c (x int)";
@@ -99,7 +99,7 @@ public sealed class DifferentialTests
     [TestCase("case when n > 0 then n else n::numeric(5,1) end", "n numeric")]
     public async Task A_column_has_the_type_of_the_branch_that_constant_folding_selects(string column, string header)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
         Outcome outcome = await Outcome.OfAsync(connection, $"select {column} from (values ('abc', 1.25), ('d', 2)) v (s, n)");
         Assert.That(outcome.Header, Is.EqualTo(header));
@@ -112,7 +112,7 @@ public sealed class DifferentialTests
         using PostgresServer? postgres = PostgresServer.TryStart();
         if (postgres is null)
             Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using DbConnection ours = await node.Sql.OpenConnectionAsync(), theirs = postgres!.Connect();
         const string Rows = "(values (1.25), (2)) v (n)", Choice = "case when yes then n::numeric(3,1) else n end";
         foreach (string statement in (string[])[

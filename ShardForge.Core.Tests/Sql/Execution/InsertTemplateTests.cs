@@ -17,7 +17,7 @@ public sealed class InsertTemplateTests
     [Test]
     public async Task Values_and_errors_are_those_of_the_text_that_was_sent()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection shared = await node.OpenAsync("create domain positive as int check (value > 0)");
         await using ShardForgeConnection alone = await node.OpenAsync("set enable_literal_rows = off");
         string[] types =
@@ -37,7 +37,7 @@ public sealed class InsertTemplateTests
     [Test]
     public async Task Only_the_items_of_the_list_become_parameters_and_statistics_count_the_sent_text()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync(
             "create table t (id int primary key, n numeric(9, 2), a int[]); create extension pg_stat_statements");
         for (int i = 0; i < 40; i++)

@@ -12,7 +12,8 @@ namespace ShardForge.Tests.Sql.Execution;
 [Category("Slow")]
 public sealed class LargeWindowTests
 {
-    private static readonly ShardForgeConfig s_small = new() { ShardCount = 1, Limits = new() { StatementBytesMax = 4 * 1024 * 1024 } };
+    private static readonly ShardForgeConfig s_small =
+        new() { Durable = false, ShardCount = 1, Limits = new() { StatementBytesMax = 4 * 1024 * 1024 } };
 
     // The first ones have the same result for any order of peers.
     private static readonly string[] s_aggregates =

@@ -10,7 +10,7 @@ public sealed class LongStatementTests
     [TestCase("do $$ begin loop null; end loop; end $$")]
     public async Task Other_work_waits_at_most_one_time_slice_for_each_long_running_statement(string endless)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         using CancellationTokenSource stop = new();
         using CountdownEvent begun = new(ThreadPool.ThreadCount + 16);
         Task[] statements = [.. Enumerable.Range(0, begun.InitialCount).Select(_ => Task.Run(async () =>

@@ -17,7 +17,7 @@ public sealed class LongValuesTests
     public async Task Bare_literals_in_a_long_values_list_behave_like_parenthesized_ones(
         [Values("smallint", "int", "bigint", "numeric(5, 1)", "float8", "text", "varchar(3)", "char(3)", "positive")] string type)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await AnswerAsync(connection, "create domain positive as int not null check (value > 0)");
         Assert.That(await AnswerAsync(connection, $"create table t (id int, v {type})"), Does.Not.Contain("ERROR"));
@@ -39,7 +39,7 @@ public sealed class LongValuesTests
     [TestCase("values #,", "ERROR 42601")]
     public async Task Long_values_lists_outside_an_insert_behave_like_parenthesized_ones(string text, string start)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
 
         Assert.That(await WithAsync("'x'"), Is.EqualTo(await WithAsync("('x')")).And.StartsWith(start));

@@ -19,7 +19,7 @@ public sealed class OwnWritesPushdownTests
     [Test]
     public async Task Pushdown_over_own_writes_matches_the_results_after_commit([Values("read committed", "serializable")] string level)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 3 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await AnswerAsync(connection, "create table t (id int primary key, n int)");
         await AnswerAsync(connection, "insert into t select i, i from generate_series(1, 10000) i");

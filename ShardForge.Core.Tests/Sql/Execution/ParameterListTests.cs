@@ -14,7 +14,7 @@ public sealed class ParameterListTests
     [OneTimeSetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await _node.RunAsync($"""
             create type label as enum ({string.Join(", ", Enumerable.Range(0, 100).Select(static i => $"'{i}'"))});
             create domain small as int check (value < 5000);

@@ -9,7 +9,7 @@ public sealed class PartitionRoutingTests
     [Test]
     public async Task Ranges_of_two_columns_refuse_overlaps_and_take_and_find_exactly_their_rows([Range(1, 3)] int seed)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table t (a int, b int) partition by range (a, b); create table rest partition of t default");
         Random random = new(seed);
         List<(int Low, int High)> ranges = [];
@@ -48,7 +48,7 @@ public sealed class PartitionRoutingTests
     [Test]
     public async Task A_leaf_takes_only_the_rows_that_all_its_ancestors_and_its_modulus_allow()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create table t (k int, n int) partition by list (k);
             create table listed partition of t for values in (7, null, 1) partition by hash (n);

@@ -11,7 +11,7 @@ public sealed class ProviderTests
     private ShardForgeCluster _node = null!;
 
     [OneTimeSetUp]
-    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
 
     [OneTimeTearDown]
     public async Task CloseAsync() => await _node.DisposeAsync();
@@ -100,7 +100,7 @@ public sealed class ProviderTests
     [Test]
     public async Task ExecuteScalar_of_a_batch_runs_its_query_to_the_end()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await using ShardForgeBatch batch = connection.CreateBatch();
         batch.BatchCommands.Add(new ShardForgeBatchCommand("select"));

@@ -115,7 +115,7 @@ public sealed class PushdownTests
     [TestCase("select min(id) id from t group by repeat((id % 200)::text, 10000)", "200|20100")]
     public async Task A_scan_continues_after_a_page_of_large_values(string query, string expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("create table t (id int primary key); insert into t select generate_series(1, 400)");
         Assert.That(await node.RunAsync($"select count(*), sum(id) from ({query}) q"), Is.EqualTo(expected));
     }

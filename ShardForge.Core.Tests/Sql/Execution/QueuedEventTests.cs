@@ -9,7 +9,7 @@ public sealed class QueuedEventTests
     private ShardForgeCluster _node = null!;
 
     [SetUp]
-    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
 
     [TearDown]
     public async Task CloseAsync() => await _node.DisposeAsync();

@@ -33,7 +33,7 @@ public sealed class ReferenceModelTests
     public async Task A_key_of_two_columns_follows_its_actions_through_savepoints_and_moves(
         [Range(0, 3)] int shape, [Values("cascade", "set null", "no action", "no action initially deferred")] string action)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection session = await node.OpenAsync($"""
             {new[] { Plain, Unique, Partitioned, Triggered }[shape]};
             alter table c add foreign key (b, a) references p (b, a) on delete {action.Split(" initially")[0]} on update {action};

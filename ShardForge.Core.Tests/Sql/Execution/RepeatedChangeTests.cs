@@ -165,5 +165,6 @@ public sealed class RepeatedChangeTests
         Assert.That(await AnswerAsync(connection, "select sum(id) from t where n = -id"), Is.EqualTo("sum bigint\n78"));
     }
 
-    private static async Task<ShardForgeCluster> OpenAsync() => await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+    private static async Task<ShardForgeCluster> OpenAsync() => await ShardForgeCluster.OpenAsync(
+        new ShardForgeConfig { Durable = false, ShardCount = 2 });
 }

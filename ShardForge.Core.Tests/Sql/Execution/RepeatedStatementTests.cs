@@ -100,7 +100,7 @@ public sealed class RepeatedStatementTests
     public async Task A_primary_key_lookup_evaluates_its_parameters_at_the_time_of_each_execution()
     {
         FakeTimeProvider time = new(new DateTimeOffset(2030, 1, 1, 23, 0, 0, TimeSpan.Zero));
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { TimeProvider = time });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, TimeProvider = time });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await RunAsync(connection, "create table t (day date primary key, n int)");
         await RunAsync(connection, "insert into t values ('2030-01-01', 1), ('2030-01-02', 2)");
@@ -115,7 +115,7 @@ public sealed class RepeatedStatementTests
     [Test]
     public async Task A_primary_key_lookup_formats_its_values_with_the_current_session_settings()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync(), second = await node.Sql.OpenConnectionAsync();
         await RunAsync(first, "create table t (id int primary key, at timestamptz); insert into t values (1, '2030-01-01 12:00Z')");
         foreach ((string zone, string time) in ((string, string)[])[("UTC", "12:00:00+00"), ("Asia/Tokyo", "21:00:00+09")])
@@ -132,7 +132,7 @@ public sealed class RepeatedStatementTests
     [Test]
     public async Task Rows_merged_from_all_shards_are_ordered_when_keys_share_a_long_prefix([Values("asc", "desc")] string direction)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await RunAsync(connection, "create table t (name text primary key, n int)");
         await RunAsync(connection, "insert into t select 'a long beginning ' || i, i from generate_series(1000, 1999) i");
@@ -152,7 +152,7 @@ public sealed class RepeatedStatementTests
     [Test]
     public async Task A_frequently_searched_index_finds_both_old_and_new_rows()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await RunAsync(connection, "create table t (id int primary key, name text, n int); create index on t (name, n)");
         await RunAsync(connection, "insert into t select i, chr(1 + i % 3) || i, 50 - i from generate_series(1, 2500) i");
@@ -175,7 +175,7 @@ public sealed class RepeatedStatementTests
     public async Task Rows_stay_locked_beyond_the_per_transaction_limit_of_key_locks([Values] bool isOvertaken)
     {
         await using ShardForgeCluster node =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { TransactionLocksMax = 8 } });
+            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, Limits = new Limits { TransactionLocksMax = 8 } });
         await using ShardForgeConnection large = await node.Sql.OpenConnectionAsync(), small = await node.Sql.OpenConnectionAsync();
         await RunAsync(large, "create table t (id int primary key, n int); insert into t select i, 0 from generate_series(0, 100) i");
         await RunAsync(large, "begin; update t set n = n + 1 where id > 0");
@@ -189,7 +189,7 @@ public sealed class RepeatedStatementTests
     [Test]
     public async Task An_autocommit_statement_waits_for_a_row_lock_until_lock_timeout()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
         await RunAsync(holder, "create table t (id int primary key, n int); insert into t values (1, 0)");
         await RunAsync(holder, "begin; update t set n = 1 where id = 1");
@@ -205,7 +205,7 @@ public sealed class RepeatedStatementTests
     [Test]
     public async Task Result_rows_are_evaluated_even_if_the_caller_does_not_read_them()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         Assert.That(() => RunAsync(connection, "select 1 / (5000 - i) from generate_series(1, 5000) i"),
             Throws.TypeOf<ShardForgeSqlException>().With.Property("SqlState").EqualTo("22012"));
@@ -217,7 +217,7 @@ public sealed class RepeatedStatementTests
     [TestCase(1000, -5, "23514")]
     public async Task Late_rows_of_a_long_load_get_the_same_constraint_checks_as_the_first(int id, int code, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await RunAsync(connection, "create table t (id int primary key, code int unique check (code >= 0)); insert into t values (-1, null)");
         await RunAsync(connection, "begin");
@@ -241,7 +241,7 @@ public sealed class RepeatedStatementTests
     [Test]
     public async Task A_load_that_lost_its_locks_fails_if_another_transaction_inserted_one_of_its_keys()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync(), second = await node.Sql.OpenConnectionAsync();
         await RunAsync(first, "create table t (id int primary key); create table other (id int primary key); insert into other values (0)");
         for (int start = 0; start < 20_000; start += 5_000)
@@ -261,7 +261,7 @@ public sealed class RepeatedStatementTests
     [Test]
     public async Task A_primary_key_lookup_leaks_no_value_from_the_previous_execution()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await RunAsync(connection, "create table t (id int primary key, a text, b int, c int); insert into t values (1, 'x', 5, 0), (2, null, null, 0)");
         await RunAsync(connection, "insert into t values (3, 'z', 7, 1)");
@@ -275,7 +275,7 @@ public sealed class RepeatedStatementTests
     [Test]
     public async Task A_primary_key_lookup_as_first_statement_fixes_the_isolation_level()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await RunAsync(connection, "create table t (id int primary key); insert into t values (1)");
         await using ShardForgeCommand query = new("select * from t where id = 1", connection);
@@ -295,7 +295,7 @@ public sealed class RepeatedStatementTests
     [TestCase("3000000000, 'a', 0", "ERROR 22003")]
     public async Task Literals_in_a_values_list_are_coerced_to_their_column_types(string values, string answer)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await RunAsync(connection, "create table t (id int primary key, a varchar(3), b numeric(4, 1))");
         Assert.That(await SqlAnswers.AnswerAsync(connection, $"insert into t values (0, '', 0), ({values}) returning *"), Does.EndWith(answer));

@@ -33,7 +33,7 @@ public sealed class RowChangeTests
     [Test]
     public async Task A_repeated_statement_gives_the_same_result_as_a_newly_planned_one([Values(1, 2)] int seed)
     {
-        await using ShardForgeCluster one = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster one = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await CompareWithNewTextsAsync(one, seed, count: 700);
     }
 
@@ -209,7 +209,7 @@ public sealed class RowChangeTests
     [Test]
     public async Task An_update_that_waits_for_a_row_lock_can_be_cancelled([Values("timeout", "token", "cancel")] string by)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
         await RunAsync(holder, "create table t (id int primary key, n int); insert into t values (1, 0)");
         await using ShardForgeCommand change = new("update t set n = n + 1 where id = 1", waiter);
@@ -251,7 +251,7 @@ public sealed class RowChangeTests
 
     private static async Task CompareWithNewTextsAsync(ShardForgeCluster one, int seed, int count)
     {
-        await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection again = await one.Sql.OpenConnectionAsync(), anew = await other.Sql.OpenConnectionAsync();
         Random random = new(seed);
         IEnumerable<string> changes = Enumerable.Range(0, count).Select(_ => string.Concat(
@@ -310,7 +310,7 @@ public sealed class RowChangeTests
     public async Task A_cached_plan_obeys_schema_privilege_and_read_only_changes(string byAnother, string own, string answer)
     {
         const string Change = "update t set n = n + 1 where id = 1";
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection owner = await node.Sql.OpenConnectionAsync(), clerk = await node.Sql.OpenConnectionAsync();
         await RunAsync(owner,
             "create table t (id int primary key, n int); insert into t values (1, 0); create role clerk; grant all on t to clerk");
@@ -325,7 +325,7 @@ public sealed class RowChangeTests
     public async Task A_cached_insert_waits_for_a_conflicting_transaction(string first, string answer)
     {
         const string Insert = "insert into child values ($1, $1)";
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
         await RunAsync(holder, """
             create table parent (id int primary key); insert into parent values (1), (2);
@@ -344,7 +344,7 @@ public sealed class RowChangeTests
     public async Task A_restarted_statement_does_not_see_the_writes_of_its_first_attempt()
     {
         const string Delete = "delete from parent where id = $1";
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), waiter = await node.Sql.OpenConnectionAsync();
         await RunAsync(holder, """
             create table parent (id int primary key); insert into parent values (1), (2);
@@ -363,7 +363,7 @@ public sealed class RowChangeTests
     [Test]
     public async Task DML_inside_a_function_does_not_advance_the_snapshot_of_its_caller()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection holder = await node.Sql.OpenConnectionAsync(), caller = await node.Sql.OpenConnectionAsync();
         await RunAsync(holder, """
             create table counts (id int primary key, n int); insert into counts values (1, 0);

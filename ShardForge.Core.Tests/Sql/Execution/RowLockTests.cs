@@ -8,7 +8,7 @@ public sealed class RowLockTests
     [Test]
     public async Task Only_rows_within_the_limit_are_locked_and_other_sessions_skip_them()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();
         await using ShardForgeConnection second = await node.Sql.OpenConnectionAsync();
         await using ShardForgeConnection third = await node.Sql.OpenConnectionAsync();
@@ -32,7 +32,7 @@ public sealed class RowLockTests
     public async Task Workers_share_a_queue_and_no_row_is_processed_twice()
     {
         const int JobCount = 40;
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection setup = await node.Sql.OpenConnectionAsync();
         await SqlAnswers.AnswerAsync(setup, "create table jobs (id int primary key)");
         await SqlAnswers.AnswerAsync(setup, $"insert into jobs select i from generate_series(1, {JobCount}) i");

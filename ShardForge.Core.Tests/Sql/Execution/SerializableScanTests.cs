@@ -20,7 +20,7 @@ public sealed class SerializableScanTests
     [TestCase("select id from t order by id limit 3", "delete from t where id = 30", false)]
     public async Task A_concurrent_change_of_scanned_rows_is_invisible_and_fails_the_commit(string query, string change, bool conflicts)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection own = await FillAsync(node), other = await node.Sql.OpenConnectionAsync();
         string before = await AnswerAsync(own, query);
         await AnswerAsync(own, "begin isolation level serializable; insert into notes values (1)");
@@ -33,7 +33,7 @@ public sealed class SerializableScanTests
     [Test]
     public async Task A_serializable_scan_sees_the_writes_of_its_own_transaction()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection own = await FillAsync(node);
         await AnswerAsync(own, "begin isolation level serializable; delete from t where id > 2990; update t set n = 7 where id = 2000");
 

@@ -40,7 +40,7 @@ public sealed class ShortScanTests
     [Test]
     public async Task Repeated_query_sees_every_kind_of_write([Range(0, 8)] int number, [ValueSource(nameof(Seeds))] int seed)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 4 });
         await using ShardForgeConnection reader = await node.OpenAsync(Table);
         await using ShardForgeConnection ordinary = await node.OpenAsync("set default_transaction_isolation = 'repeatable read'");
         Random random = new(seed);
@@ -75,7 +75,7 @@ public sealed class ShortScanTests
     [Test]
     public async Task Readers_see_each_commit_whole_and_as_soon_as_it_is_acknowledged([Values] bool reverse)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 4 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 4 });
         await using ShardForgeConnection first = await node.OpenAsync("""
             create table t (id int primary key, code int not null, balance int not null, round int not null);
             insert into t select i, 2 * i, 10, 0 from generate_series(0, 39) i; create index on t (code); set enable_seqscan = off
@@ -117,7 +117,7 @@ public sealed class ShortScanTests
     [Test]
     public async Task Repeated_query_sees_schema_changes_and_the_writes_of_its_own_transaction()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection reader = await node.OpenAsync("""
             create type mood as enum ('a', 'c'); create table t (id int primary key, m mood, note text);
             insert into t select i, 'c', 'n' from generate_series(1, 500) i; create index on t (m, id); set enable_seqscan = off
@@ -146,7 +146,7 @@ public sealed class ShortScanTests
     [TestCase("alter table t rename code to number", "ERROR 42703")]
     public async Task Repeated_query_is_planned_again_after_a_schema_change_by_another_session(string change, string answer)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection reader =
             await node.OpenAsync($"{Table}; create role clerk; grant select on t to clerk; set role clerk");
         await WarmAsync(reader, ByCode);
@@ -159,7 +159,7 @@ public sealed class ShortScanTests
     [Test]
     public async Task Writes_to_a_shard_that_was_split_off_are_seen()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection reader = await node.OpenAsync(Table);
         await WarmAsync(reader, ByCode);
 
@@ -189,7 +189,7 @@ public sealed class ShortScanTests
     public async Task RangeCacheBytesMax_is_accepted_and_changes_no_answer([Values(0, 20_000)] int bytesMax)
     {
         await using ShardForgeCluster node =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = new Limits { RangeCacheBytesMax = bytesMax } });
+            await ShardForgeCluster.OpenAsync(new() { Durable = false, Limits = new Limits { RangeCacheBytesMax = bytesMax } });
         await using ShardForgeConnection reader = await node.OpenAsync(Table);
 
         await AssertEachUpdateIsSeenAsync(node, reader);

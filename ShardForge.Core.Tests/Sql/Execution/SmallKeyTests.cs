@@ -26,7 +26,7 @@ public sealed class SmallKeyTests
         + "group by 1, 2, 3, 4, 5, 6 order by 1")]
     public async Task Integer_grouping_joins_and_sums_match_the_same_queries_on_text_and_numeric(string query)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await AnswerAsync(connection, Tables);
         string expected = await AnswerAsync(connection, string.Format(null, query, "::text", "::numeric"));

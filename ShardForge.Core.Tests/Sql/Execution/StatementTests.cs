@@ -8,7 +8,7 @@ public sealed class StatementTests
     [Test]
     public async Task Expressions_of_a_snapshot_are_printed_after_another_session_has_changed_them()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table whole (k int) partition by list (k); create table part partition of whole for values in (1)");
         await using ShardForgeConnection dump = await node.OpenAsync("begin isolation level repeatable read; select 1");
         await node.RunAsync("alter table whole detach partition part");
@@ -28,7 +28,7 @@ public sealed class StatementTests
     [TestCase("explain (generic_plan) select 1")]
     public async Task Statement_that_only_PostgreSQL_accepts_is_refused_as_unsupported(string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await SqlAnswers.AnswerAsync(connection, "create table t (id int)");
         await SqlAnswers.AnswerAsync(connection, "create function lookup(int) returns int immutable language sql as 'select id from t'");

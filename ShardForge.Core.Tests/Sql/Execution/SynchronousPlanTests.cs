@@ -10,7 +10,7 @@ public sealed class SynchronousPlanTests
     [Test]
     public async Task A_recursion_through_a_deep_plan_returns_its_result_or_ends_at_the_stack_limit()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         string query = Enumerable.Range(0, 60).Aggregate("select case when n = 0 then 0 else deep(n - 1) + 1 end as a",
             static (inner, _) => $"select a from ({inner}) s limit 1");
         await node.RunAsync($"create function deep(n int) returns int language plpgsql immutable as $$ begin return ({query}); end $$");

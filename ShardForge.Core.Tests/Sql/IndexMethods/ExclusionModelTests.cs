@@ -15,7 +15,7 @@ public sealed class ExclusionModelTests
     [TestCase("k with =, net inet_ops with &&", "one.k = other.k and one.net && other.net")]
     public async Task R110_A_row_waits_for_an_open_row_and_fails_on_a_committed_one_exactly_if_they_conflict(string columns, string meet)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync($"""
             create extension btree_gist; create table wanted (id int, k int, x int4range, y int4range, net inet);
             insert into wanted select i, nullif(i % 3, 2 * (i % 2)), int4range(i * 7 % 13, i * 7 % 13 + i % 5 * (i % 4)),
@@ -46,7 +46,7 @@ public sealed class ExclusionModelTests
     [Test]
     public async Task An_update_is_checked_by_whichever_constraint_it_touches([Values("x", "y")] string column)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create table t (id int primary key, x int4range, y int4range, exclude using gist (x with &&), exclude using gist (y with &&));
             insert into t select i, int4range(i, i + 1), int4range(i, i + 1) from generate_series(1, 70) i

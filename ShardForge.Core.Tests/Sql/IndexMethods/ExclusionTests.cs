@@ -18,7 +18,7 @@ public sealed class ExclusionTests
     public async Task The_second_of_two_open_transactions_waits_and_fails_only_if_their_rows_conflict(
         [Values("read committed", "repeatable read", "serializable")] string level, [Values] bool overlaps)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync(Bookings);
         await using ShardForgeConnection first =
             await node.OpenAsync($"begin isolation level {level}; insert into bookings values (1, 1, '[1,5)')");
@@ -33,7 +33,7 @@ public sealed class ExclusionTests
     [TestCase(true, "40001")]
     public async Task R110_a_commit_that_has_lost_its_locks_fails_if_another_row_has_committed(bool hasChecked, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync(Bookings);
         await using ShardForgeConnection first = await node.OpenAsync("begin; insert into bookings values (1, 1, '[1,5)')");
         if (hasChecked)

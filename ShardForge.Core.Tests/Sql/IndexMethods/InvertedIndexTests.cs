@@ -22,7 +22,7 @@ public sealed class InvertedIndexTests
     public async Task A_prefix_search_finds_each_row_once_in_a_result_of_several_blocks()
     {
         const string Search = "select count(*), sum(id) from d where v @@ 'ab:*'";
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("""
             create table d (id int primary key, v tsvector);
             insert into d select g, case when g % 10 = 0 then 'x' else 'ab' || g % 3 || ' abc' || g % 2 end::tsvector
@@ -40,7 +40,7 @@ public sealed class InvertedIndexTests
     public async Task A_prefix_search_reads_its_entries_once_for_a_result_of_many_pages()
     {
         const int Rows = 400;
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync($"""
             create table d (id int primary key, v tsvector, body text);
             insert into d select g, (select string_agg('ab' || md5(g || '.' || i), ' ') from generate_series(1, 20) i)::tsvector,
@@ -74,7 +74,7 @@ public sealed class InvertedIndexTests
     [Test]
     public async Task The_planner_uses_the_index_with_parameters_in_joins_and_in_changes()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection connection = await node.OpenAsync(PostsWithTrigrams);
         await connection.RunAsync("prepare p (text) as select count(*) from posts where title ilike '%' || $1 || '%'");
 
@@ -123,7 +123,7 @@ public sealed class InvertedIndexTests
     [Test]
     public async Task An_update_writes_only_the_entries_that_change()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection connection = await node.OpenAsync(PostsWithTrigrams);
 
         Assert.That(await CountWritesAsync("views = 1, title = upper(title), tags = array[tags[2], tags[1]]"), Is.EqualTo(1));
@@ -144,7 +144,7 @@ public sealed class InvertedIndexTests
     [TestCase("update posts set tags = '{6, 106}' where id = 1999", "done")]
     public async Task A_serializable_commit_fails_only_if_the_search_would_find_other_rows(string change, string outcome)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync(Posts);
         await using ShardForgeConnection searcher = await node.OpenAsync("""
             begin isolation level serializable; select count(*) from posts where tags @> '{5, 105}'; update posts set views = 1 where id = 1
@@ -158,7 +158,7 @@ public sealed class InvertedIndexTests
     [Test]
     public async Task A_transaction_finds_its_rows_in_an_index_that_it_has_created_and_after_a_savepoint()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection connection = await node.OpenAsync(Posts);
         const string Count = "select count(*) from posts where tags @> '{5}'";
 
@@ -174,7 +174,7 @@ public sealed class InvertedIndexTests
     [Category("Slow")]
     public async Task Searches_see_all_or_none_of_a_transaction_whose_entries_are_staged()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync(PostsWithTrigrams);
         const string Count = "select count(*) from posts where title like '%staged%' and tags @> '{3}'";
         await using ShardForgeConnection writer = await node.OpenAsync(
@@ -192,7 +192,7 @@ public sealed class InvertedIndexTests
     [Test]
     public async Task The_consistency_check_finds_a_missing_and_a_stray_entry()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection connection = await node.OpenAsync(Posts);
         await connection.RunAsync("begin; update posts set tags[1] = 77 where id = 1");
         ShardForge.Sql.Rows.Transactions.TransactionStore store = connection.Session.Transaction.Store!;

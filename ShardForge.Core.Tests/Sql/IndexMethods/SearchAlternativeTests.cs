@@ -44,7 +44,7 @@ public sealed class SearchAlternativeTests
     [Test]
     public async Task A_search_in_another_database_counts_as_a_use_of_its_index()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create database other");
         await using ShardForgeConnection session = await node.Sql.ForDatabase("other").OpenConnectionAsync();
         await session.RunAsync("create table t (tags int[]); create index on t using gin (tags); select from t where tags @> '{1}'");

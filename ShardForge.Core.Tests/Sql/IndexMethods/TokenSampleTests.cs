@@ -22,7 +22,7 @@ public sealed class TokenSampleTests
     [Test]
     public async Task Samples_are_limited_in_size_and_are_taken_once_there_is_room()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync($"{Schema}; create index on t using gin (words)");
         node.Node.Sql.Statistics.TokenBytesMax = 1_000;
         Assert.That(await SampleAsync(node, session, "select from t where words @> '{a}'"), Is.Empty);
@@ -38,7 +38,7 @@ public sealed class TokenSampleTests
     public async Task A_failure_is_shown_among_the_background_tasks_and_the_sample_is_taken_later()
     {
         const string Replace = "create or replace function tags(n int) returns text[] immutable language sql as";
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync($"{Schema}; create index by_tags on t using gin (tags(n))");
         await session.RunAsync($"{Replace} 'select array[(1 / n)::text]'");
         Assert.That(await SampleAsync(node, session, Search), Is.Empty);

@@ -124,7 +124,7 @@ public sealed class TokenSearchModelTests
     [Test, Category("Slow")]
     public async Task Each_similarity_operator_finds_the_rows_at_its_own_threshold()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync("""
             create extension pg_trgm; create table t (id serial primary key, s text); create index on t using gin (s gin_trgm_ops);
             insert into t (s) select substr('abcdefghi', i, n) from generate_series(1, 3) i, generate_series(1, 9) n;
@@ -146,7 +146,7 @@ public sealed class TokenSearchModelTests
         string wide = new('w', TokenColumn.BytesMax);
         string[] values =
             ["", "a=>NULL", "a=>\"\"", "a=>b", "ab=>\"\"", "b=>a, a=>b", "\"\"=>a", $"{wide}1=>a", $"a=>{wide}1", $"a=>{wide}2"];
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync($"""
             create extension hstore; create table t (id serial primary key, h hstore); create index on t using gin (h);
             insert into t (h) values (null), ('{string.Join("'), ('", values)}'); set enable_seqscan = off
@@ -160,7 +160,7 @@ public sealed class TokenSearchModelTests
     [Test]
     public async Task Entries_follow_an_update_of_only_the_positions_the_predicate_or_the_key()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection session = await node.OpenAsync("""
             create table t (id int primary key, v tsvector, shown bool); create index on t using gin (v) where shown;
             insert into t values (1, 'a:1 b:2', true), (2, 'a:2 b:1', true), (3, 'a:1A b:2 c:3', false); set enable_seqscan = off

@@ -46,7 +46,7 @@ public sealed class TokenizerTests
     [TestCase("tsrange", "-infinity 1999-12-31 2000-01-01 2030-01-01 infinity")]
     public async Task Ranges_with_extreme_bounds_are_found_through_their_index(string type, string bounds)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         string[] values = ["", .. bounds.Split(' '), ""];
         string[] ranges = ["empty", .. values.SelectMany((low, i) => values.Skip(i + 1).Select(high => $"[{low},{high})"))];
         await using ShardForgeConnection session = await node.OpenAsync($"""

@@ -278,7 +278,7 @@ public sealed class LargeTransactionTests
     }
 
     private static async Task<ShardForgeCluster> OpenEmptyAsync() =>
-        await ShardForgeCluster.OpenAsync(new ShardForgeConfig { OperationTimeout = SqlCalls.Limit });
+        await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, OperationTimeout = SqlCalls.Limit });
 
     // Returns a session whose transaction is open, with staged writes.
     private static async Task<ShardForgeConnection> CommitWithoutPublishingAsync(ShardForgeCluster node)

@@ -58,7 +58,7 @@ internal sealed class MatrixDatabase : IAsyncDisposable
         PostgresListenerOptions? postgres = listens ? new() { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), TrustLocal = true } : null;
         if (nodes == 1)
         {
-            ShardForgeConfig config = new() { NodeId = $"matrix-{Guid.NewGuid():N}", Postgres = postgres };
+            ShardForgeConfig config = new() { Durable = false, NodeId = $"matrix-{Guid.NewGuid():N}", Postgres = postgres };
             ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config);
             return new MatrixDatabase(node, node);
         }

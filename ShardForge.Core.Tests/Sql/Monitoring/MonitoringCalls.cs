@@ -7,7 +7,7 @@ internal static class MonitoringCalls
 {
     public static Task<ShardForgeCluster> OpenNodeAsync(Func<ShardForgeConfig, ShardForgeConfig>? change = null)
     {
-        ShardForgeConfig config = new() { ShardCount = 2, OperationTimeout = SqlCalls.Limit };
+        ShardForgeConfig config = new() { Durable = false, ShardCount = 2, OperationTimeout = SqlCalls.Limit };
         return ShardForgeCluster.OpenAsync(change?.Invoke(config) ?? config);
     }
 

@@ -25,7 +25,7 @@ public sealed partial class BadInputTests
         List<string> faults = [];
         foreach (string[] script in scripts)
         {
-            await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+            await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
             await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
             foreach (string statement in script)
             {
@@ -109,7 +109,7 @@ public sealed partial class BadInputTests
         + "select f(length('‖x‖'))")]
     public async Task Deep_nesting_is_refused_and_never_overflows_the_stack(string pattern)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         foreach (int levels in (int[])[90, 240, 480, 980, Levels])
         {
@@ -123,7 +123,7 @@ public sealed partial class BadInputTests
     [TestCase("create domain x0 as int", "create domain x{0} as x{1}")]
     public async Task A_long_chain_of_views_or_domains_fails_with_54001(string first, string next)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         string state = await RunAsync(connection, first);
         for (int i = 1; i < Levels && state == "00000"; i++)

@@ -29,7 +29,7 @@ public sealed class ObjectTests
     [TestCase("alter index sums set tablespace fast")]
     public async Task Unsupported_PostgreSQL_syntax_is_rejected_as_not_supported(string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create type pair as (a int, b int); create table t (a int, b int); create index sums on t ((a + b))");
         Assert.That(await SqlCalls.StateAsync(node.RunAsync(statement)), Is.EqualTo("0A000"));
     }
@@ -88,7 +88,7 @@ public sealed class ObjectTests
         + "raise check_violation using message = d; end $$")]
     public async Task An_error_shows_no_value_that_the_user_may_not_read(string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await using ShardForgeCommand command = new("""
             create table t (open int not null check (open > 0), hidden text, unique (open, hidden));
@@ -107,7 +107,7 @@ public sealed class ObjectTests
     [Test]
     public async Task Concurrent_calls_of_a_data_modifying_function_lose_no_update()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await RunAsync("create table t (id int primary key, n int); insert into t values (1, 0);"
             + "create function bump() returns int language sql as 'update t set n = n + 1 returning n'");
 

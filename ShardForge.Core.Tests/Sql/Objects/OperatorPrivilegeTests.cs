@@ -23,7 +23,7 @@ public sealed class OperatorPrivilegeTests
     [TestCase("select count(*) from t where a = b", "0")]
     public async Task The_operator_of_another_role_does_not_replace_a_built_in_one(string statements, string expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync($"{Function}; {Operator}; reset role");
         string answer = "";
 
@@ -36,7 +36,7 @@ public sealed class OperatorPrivilegeTests
     [Test]
     public async Task An_operator_that_an_existing_policy_would_use_is_refused()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync($"{Function}; create policy p on t using (a = b)");
 
         Assert.That(await connection.RunAsync(Operator).StateAsync(), Is.EqualTo("0A000"));

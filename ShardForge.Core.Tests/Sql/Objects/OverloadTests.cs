@@ -44,7 +44,7 @@ public sealed class OverloadTests
     [Test]
     public async Task A_unique_index_keeps_its_function([Values(Better, Ambiguous, Operator)] string change)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync($"{Schema}; create unique index on t (size(a))");
         await node.RunAsync(change);
 
@@ -56,7 +56,7 @@ public sealed class OverloadTests
     [TestCase("alter function other rename to size")]
     public async Task An_overload_sees_the_index_that_it_has_waited_for_on_the_same_node(string change)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync(Schema);
         await using ShardForgeConnection holder = await node.OpenAsync("begin; create unique index on t ((size(a) || a))");
         await using ShardForgeConnection waiter = await node.Sql.OpenConnectionAsync();

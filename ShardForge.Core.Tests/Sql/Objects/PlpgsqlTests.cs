@@ -12,7 +12,7 @@ public sealed class PlpgsqlTests
     [Test]
     public async Task A_procedure_commits_and_rolls_back_only_outside_a_transaction_block()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create table source as select generate_series(1, 5) as n;
             create table t (n int primary key);
@@ -41,7 +41,7 @@ public sealed class PlpgsqlTests
     [Test]
     public async Task A_trigger_sees_the_whole_query_of_its_client([Values] bool isOverWire)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create table t (note text, query text);
             create function note_query() returns trigger language plpgsql as 'begin new.query := current_query(); return new; end';
@@ -61,7 +61,7 @@ public sealed class PlpgsqlTests
     public async Task Only_a_volatile_function_at_read_committed_sees_what_others_commit_while_it_runs(
         string volatility, string level, string expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection writer = await node.OpenAsync($"""
             create table t (n int);
             create function twice() returns text language plpgsql {volatility} as $$
@@ -86,7 +86,7 @@ public sealed class PlpgsqlTests
     [TestCase("sql", "select (0.01::float8).pg_sleep; select 1")]
     public async Task A_function_that_is_computed_in_place_never_waits(string language, string body)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync($"create function f() returns int immutable language {language} as '{body}'");
 
         Assert.That(await node.RunAsync("select f()").StateAsync(), Is.EqualTo("0A000"));
@@ -95,7 +95,7 @@ public sealed class PlpgsqlTests
     [Test]
     public async Task A_security_definer_function_runs_its_statements_and_its_DDL_as_its_owner()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create role keeper; create role guest; grant create on schema public to keeper;
             create table secrets (n int); alter table secrets owner to keeper;
@@ -120,7 +120,7 @@ public sealed class PlpgsqlTests
     [TestCase("create function f(n int) returns int language plpgsql as $$ begin execute 'do ''begin perform f(1); end'''; end $$")]
     public async Task Runaway_recursion_ends_with_54001(string definition)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync(definition);
         Assert.That(await connection.RunAsync("select f(0)").StateAsync(), Is.EqualTo("54001"));
         Assert.That(await connection.RunAsync("select 1"), Is.EqualTo("1"));
@@ -130,7 +130,7 @@ public sealed class PlpgsqlTests
     [TestCase("immutable")]
     public async Task A_handler_does_not_stop_a_cancellation(string volatility)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync($"""
             create function spin() returns int language plpgsql {volatility} as
                 'begin loop begin raise division_by_zero; exception when others or query_canceled then null; end; end loop; end'
@@ -192,7 +192,7 @@ public sealed class PlpgsqlTests
     [Test]
     public async Task A_prepared_statement_does_not_share_its_plan_with_a_security_definer_function()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create role guest; create table secrets as select 7 as n;
             create function report() returns int language plpgsql security definer as
@@ -209,7 +209,7 @@ public sealed class PlpgsqlTests
     [TestCase("select numnode(ts_rewrite('a'::tsquery, 'select ''a''::tsquery, ''b | c''::tsquery from documents'))::bigint", "3")]
     public async Task An_immutable_function_can_run_the_query_of_a_text_search_function(string body, string expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table documents as select 'a b'::tsvector as words");
         await node.RunAsync($"create function f() returns bigint language sql immutable as $${body}$$");
 
@@ -219,7 +219,7 @@ public sealed class PlpgsqlTests
     [Test]
     public async Task A_function_that_is_computed_in_place_does_not_block_its_thread_for_a_lock()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create type item as (n int);
             create function locked(i item) returns int language plpgsql as 'begin perform pg_advisory_xact_lock(i.n); return i.n; end';
@@ -236,7 +236,7 @@ public sealed class PlpgsqlTests
     [TestCase("with recursive t (n) as (select 1 union all select n + 1 from t where n < 2) select sum(n) from t", "done")]
     public async Task An_immutable_function_tells_a_table_from_a_CTE_of_the_same_name(string body, string stateOfIndex)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table t as select 3 as n");
         await node.RunAsync($"create function f(int) returns bigint language sql immutable as '{body}'");
 
@@ -249,7 +249,7 @@ public sealed class PlpgsqlTests
     [TestCase("open c for select 1", "open c for insert into t values (f()) returning a; fetch c into n", "42P03")]
     public async Task The_query_of_a_cursor_cannot_close_or_open_that_cursor(string inner, string outer, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync($"""
             create table t (a int);
             create function f() returns int language plpgsql as $$ declare c refcursor := 'c'; begin {inner}; return 1; end $$
@@ -261,7 +261,7 @@ public sealed class PlpgsqlTests
     [Test]
     public async Task A_function_does_not_keep_the_privileges_of_a_security_definer_function_that_has_called_it()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create role guest; create table secrets (n int);
             create function peek() returns bigint language plpgsql as 'begin return (select count(*) from secrets); end';
@@ -276,7 +276,7 @@ public sealed class PlpgsqlTests
     [Test]
     public async Task A_handler_releases_the_table_locks_of_its_block()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table t (n int)");
         await using ShardForgeConnection open = await node.OpenAsync(
             "begin; do 'begin lock table t; raise division_by_zero; exception when others then null; end'");

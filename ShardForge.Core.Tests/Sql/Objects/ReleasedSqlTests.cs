@@ -17,7 +17,7 @@ public sealed class ReleasedSqlTests
     [TestCase("select age('2000-01-01') > '20 years'", "t")]
     public async Task A_new_built_in_type_changes_no_statement(string statements, string expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         string answer = "";
         foreach (string statement in statements.Split("; "))
             answer = await node.RunAsync(statement);
@@ -29,7 +29,7 @@ public sealed class ReleasedSqlTests
     [TestCase("select $1::text from t where id = $1")]
     public async Task A_parameter_with_conflicting_uses_has_the_type_of_its_condition(string query)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync($"create table t (id int); prepare q as {query}");
 
         Assert.That(await session.RunAsync("select parameter_types::text from pg_prepared_statements"), Is.EqualTo("{integer}"));
@@ -50,7 +50,7 @@ public sealed class ReleasedSqlTests
     [Test]
     public async Task A_table_outside_the_search_path_references_itself_by_its_unqualified_name()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync("create schema app; create table app.tree (id int primary key, parent int references tree)");
 
         Assert.That(await node.RunAsync("insert into app.tree values (1, 2)").StateAsync(), Is.EqualTo("23503"));

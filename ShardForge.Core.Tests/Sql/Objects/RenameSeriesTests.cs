@@ -63,7 +63,7 @@ public sealed class RenameSeriesTests
         int seed = int.Parse(Environment.GetEnvironmentVariable("SHARDFORGE_SEED") ?? "1", CultureInfo.InvariantCulture);
         Random random = new((seed * 10) + (beginsWithoutIds ? 4 : 6));
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+            new ShardForgeConfig { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
         node.Node.Transactions.StoresAsRelease03 = beginsWithoutIds;
         await using ShardForgeConnection session = await node.Sql.OpenConnectionAsync();
         List<string> history = [];

@@ -16,7 +16,7 @@ public sealed class ReportedErrorTests
     [TestCase("with x as (delete from closed) select 1", "42501")]
     public async Task A_mistake_in_a_statement_comes_before_a_missing_privilege(string statement, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync("""
             create table closed (n int); create table looped (n int); alter table looped enable row level security;
             create policy itself on looped using (n in (select n from looped)); create role guest; set role guest
@@ -32,7 +32,7 @@ public sealed class ReportedErrorTests
     [TestCase("select same(stavalues1) from pg_statistic", "0A000")]
     public async Task A_catalog_column_of_an_internal_type_is_no_ordinary_argument(string statement, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync("""
             create function head(list anyarray) returns anyelement language plpgsql as 'begin return list[1]; end';
             create function same(list anyarray) returns anyarray language plpgsql as 'begin return list; end'

@@ -7,7 +7,7 @@ public sealed class RoutineActivityTests
     [Test]
     public async Task An_autocommit_statement_whose_function_runs_DDL_shows_the_start_of_its_transaction()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("""
             create function shows_start() returns bool language plpgsql as $$ begin
                 create table made ();

@@ -10,7 +10,7 @@ public sealed class StoredNameTests
     [OneTimeSetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await _node.RunAsync("""
             create role reader; create schema s; create table s.t (a int); create type s.e as enum ('a'); create sequence s.q;
             create function s.f() returns int return 1; grant usage on s.q to reader; create table "order" (); create table "a-b" ();
@@ -32,7 +32,7 @@ public sealed class StoredNameTests
     [TestCase("create domain d as int; create table k as select 1::d; create index on k (((-d)::d)); alter domain d add check (value > 0)")]
     public async Task A_change_that_a_definition_or_variable_cannot_follow_is_refused(string statements)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync(
             "create type c as (a int, b int); create table t (x c, n int); create function f(c) returns int immutable return 1");
 

@@ -64,7 +64,7 @@ public sealed class ViewTextTests
     [TestCase("select row((all_rows()).*)::text as x, (a, b)::t::text as y, '(1,2)'::t::text as z from t where exists (select)")]
     public async Task The_text_gives_an_equal_view_after_columns_were_added_and_renamed(string query)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync($"""
             create table t (a int primary key, b int); insert into t values (1, 2), (2, 1); create table c as select 1 as a, 7 as m;
             create function all_rows() returns setof t language sql as 'select * from t';
@@ -93,7 +93,7 @@ public sealed class ViewTextTests
 
     private static async Task<string> PrintAsync(string definition, bool isPretty)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync($"{Schema}; {definition}");
         return await connection.RunAsync($"select replace(pg_get_viewdef('public.v'::regclass, {isPretty}), chr(10), '/')");
     }

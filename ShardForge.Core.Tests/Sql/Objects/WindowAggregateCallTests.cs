@@ -12,7 +12,7 @@ public sealed class WindowAggregateCallTests
     [TestCase("order by g rows 1 preceding", "1,3,5,7", "6")]
     public async Task A_frame_with_the_same_start_continues_from_the_last_state(string window, string totals, string calls)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create table calls (n int);
             create function add(total int, n int) returns int language sql as 'insert into calls values (n) returning total + $2';

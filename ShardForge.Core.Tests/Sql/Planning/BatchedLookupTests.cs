@@ -25,7 +25,7 @@ public sealed partial class BatchedLookupTests
             OperationTimeout = TimeSpan.FromMinutes(1),
             ReadyTimeout = TimeSpan.FromMinutes(2),
         });
-        _single = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 3 });
+        _single = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 3 });
         foreach (ShardForgeCluster node in new[] { _cluster[0], _single })
         {
             await node.RunAsync("""

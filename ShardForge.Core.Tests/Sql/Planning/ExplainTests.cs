@@ -14,7 +14,7 @@ public sealed class ExplainTests
     [OneTimeSetUp]
     public async Task OpenAsync()
     {
-        _db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        _db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await _db.RunAsync("""
             create table users (id int primary key, age int, name text);
             insert into users select i, i % 9, repeat('x', 100) from generate_series(1, 200) i; analyze users

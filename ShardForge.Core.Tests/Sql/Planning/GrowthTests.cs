@@ -17,7 +17,7 @@ public sealed class GrowthTests
     [OneTimeSetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await _node.RunAsync("create table t (a int, b int, c int, primary key (a, b));"
             + "insert into t select i, i % 2, i + 1000 from generate_series(1, 5000) i");
     }

@@ -17,7 +17,7 @@ public sealed class LogicTests
     public async Task Every_sqllogictest_record_that_passes_on_PostgreSQL_passes(string path)
     {
         LogicRecord[] records = [.. LogicRecord.Read(path)];
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
         Dictionary<int, string> failed = await RunAsync(connection, records);
         int passedCount = records.Length - failed.Count;

@@ -59,7 +59,7 @@ public sealed class PagedQueryTests
             Assert.Ignore("There is no PostgreSQL.");
         int seed = int.TryParse(Environment.GetEnvironmentVariable("SHARDFORGE_SEED"), out int given) ? given : Random.Shared.Next();
         Random random = new(seed);
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         foreach (string statement in HelpDesk.Statements)
             await CompareAsync(statement, statement);

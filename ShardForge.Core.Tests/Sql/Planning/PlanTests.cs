@@ -10,7 +10,8 @@ public sealed partial class PlanTests
 {
     private const int Rows = 3_000;
 
-    private static readonly ShardForgeConfig s_limited = new() { Limits = new Limits { StatementBytesMax = 16 * 1024 * 1024 } };
+    private static readonly ShardForgeConfig s_limited =
+        new() { Durable = false, Limits = new Limits { StatementBytesMax = 16 * 1024 * 1024 } };
 
     private ShardForgeCluster _node = null!;
 

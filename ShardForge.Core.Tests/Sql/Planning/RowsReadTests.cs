@@ -15,7 +15,7 @@ public sealed class RowsReadTests
     [OneTimeSetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         foreach (string statement in HelpDesk.Statements)
             await _node.RunAsync(statement);
     }

@@ -56,7 +56,7 @@ public sealed class ScanCallTests
 
     private static async Task CheckAsync(string statement, string answer, string calls, string more = "")
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync($"{Schema}; {more}");
 
         Assert.That(await connection.RunAsync(statement), Is.EqualTo(answer));

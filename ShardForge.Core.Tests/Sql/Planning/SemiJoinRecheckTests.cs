@@ -14,7 +14,7 @@ public sealed class SemiJoinRecheckTests
     [TestCase("n not in (select n from u)", "")]
     public async Task The_recheck_keeps_the_match_of_a_join_and_evaluates_not_in_again(string condition, string expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("create table t (g int primary key, n int not null); create table u (g int, n int not null);"
             + "insert into t values (1, 1); insert into u values (1, 2)");
         foreach (string statement in (string[])[

@@ -49,7 +49,7 @@ public sealed class CancellationTests
     [TestCase("select jsonb_path_exists('‖[‖‖]‖', '$.**.**.**.**.**.** ? (@ == 1)')", 200)]
     public async Task A_statement_is_cancelled_by_statement_timeout(string pattern, int rounds)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
         await connection.AskAsync(Table);
         if (rounds == 0)
@@ -105,7 +105,7 @@ public sealed class CancellationTests
     [TestCase("with c0 (a) as (select 0)‖, c# as (select a + 1 as a from c§)‖ table c#", 1_000, 1_000)]
     public async Task Deeply_nested_subqueries_and_CTEs_are_planned_and_executed(string pattern, int layers, int expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
         await connection.AskAsync(Table);
         Assert.That(await connection.AskAsync(Expand(pattern, layers)), Is.EqualTo(expected));

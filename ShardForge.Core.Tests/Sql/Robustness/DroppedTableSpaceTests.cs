@@ -107,7 +107,7 @@ public sealed class DroppedTableSpaceTests
         await Assert.ThrowsAsync<HistoryGoneException>(async () => await db.WatchAsync(KeyRange.All, stale).FirstAsync());
 
         await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+            new ShardForgeConfig { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
         await restored.RestoreAsync(store, new RestoreOptions { Chain = "main" });
         Assert.That((await restored.GetStringAsync("added"), await restored.GetStringAsync("deleted")), Is.EqualTo(("2", (string?)null)));
         Assert.That(await restored.RunAsync(Kept), Is.EqualTo($"{Rows}|{Rows * (Rows + 1) / 2}"));

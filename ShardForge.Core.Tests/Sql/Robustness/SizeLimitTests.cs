@@ -26,7 +26,7 @@ public sealed class SizeLimitTests
     [TestCase("select array[‖array[‖1‖]‖]::text", 6, "54000")]
     public async Task One_item_more_than_the_limit_is_refused(string pattern, int limit, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
         Assert.That(await connection.AskAsync(Expand(pattern, limit)).StateAsync(), Is.EqualTo(state));
         Assert.That(await connection.AskAsync(Expand(pattern, limit - 1)).StateAsync(), Is.Null);
@@ -40,7 +40,7 @@ public sealed class SizeLimitTests
         + "j := jsonb_set(jsonb_set('[0, 0]', '{0}', j), '{1}', j); end loop; end $$")]
     public async Task A_value_that_would_take_gigabytes_is_refused(string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using DbConnection connection = await node.Sql.OpenConnectionAsync();
         Assert.That(await connection.AskAsync(statement).StateAsync(), Is.EqualTo("54000"));
     }

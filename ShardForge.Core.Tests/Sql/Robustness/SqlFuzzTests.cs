@@ -33,7 +33,7 @@ public sealed partial class SqlFuzzTests
         int mutantsEach = 2 + (run.Count / corpus.Length), left = run.Count;
         foreach (string[] script in scripts.TakeWhile(_ => left > 0))
         {
-            await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+            await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 2 });
             await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
             foreach (string statement in script.TakeWhile(_ => left > 0))
             {
@@ -62,7 +62,7 @@ public sealed partial class SqlFuzzTests
     public async Task Functions_operators_and_casts_of_boundary_values_end_with_an_SQLSTATE()
     {
         FuzzRun run = new(statements: 4_000);
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         string[] signatures = ((string)(await connection.AskAsync("""
             select string_agg(proname || ':' || oidvectortypes(proargtypes), '|' order by oid) from pg_proc

@@ -25,7 +25,7 @@ public sealed class StackDepthTests
         + "create or replace view v as select f() as a", "table v")]
     public async Task A_self_referencing_schema_object_fails_with_54001(string definitions, string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await connection.AskAsync(definitions);
         Assert.That(await connection.AskAsync(statement).StateAsync(), Is.EqualTo("54001"));
@@ -34,7 +34,7 @@ public sealed class StackDepthTests
     [Test]
     public async Task A_domain_check_may_be_recursive_if_the_recursion_terminates()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await connection.AskAsync(
             "create domain even as int; alter domain even add check (case when value > 1 then (value - 2)::even >= 0 else value = 0 end)");
@@ -45,7 +45,7 @@ public sealed class StackDepthTests
     [Test]
     public async Task A_parameter_that_contains_itself_fails_with_54001()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         List<object> list = [];
         list.Add(list);
@@ -71,7 +71,7 @@ public sealed class StackDepthTests
     [TestCase("do $$ ‖begin ‖‖end; ‖ $$", 95)]
     public async Task A_deeply_nested_statement_on_a_small_stack_succeeds_or_fails_with_54001(string pattern, int levels)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         await connection.AskAsync("create table t (a int primary key); insert into t values (1);"
             + Expand("create table documents as select '‖{\"a\":‖1‖}‖'::jsonb as j", 990));

@@ -61,7 +61,7 @@ public sealed class BulkCopyTests
     public async Task Loads_of_two_tables_follow_nested_savepoints_deletes_and_duplicates([Range(1, 3)] int seed)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 2, Limits = Limits.Default with { TransactionBytesMax = 1024 * 1024 } });
+            new ShardForgeConfig { Durable = false, ShardCount = 2, Limits = Limits.Default with { TransactionBytesMax = 1024 * 1024 } });
         await using ShardForgeConnection session = await node.OpenAsync("""
             begin; create table t0 (id int primary key, code int unique, body text); create table t1 (like t0 including all); savepoint s
             """);
@@ -116,7 +116,7 @@ public sealed class BulkCopyTests
     public async Task A_template_with_many_tables_and_sequences_is_copied_whole_within_the_transaction_limit()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 2, Limits = Limits.Default with { TransactionBytesMax = 1024 * 1024 } });
+            new ShardForgeConfig { Durable = false, ShardCount = 2, Limits = Limits.Default with { TransactionBytesMax = 1024 * 1024 } });
         int[] tables = [.. Enumerable.Range(1, 35)];
         foreach (int i in tables)
         {

@@ -47,7 +47,7 @@ public sealed class CatalogDerivationTests
     [Test, Category("Slow")]
     public async Task The_catalog_of_a_database_is_the_same_from_whichever_earlier_or_later_version_it_is_built()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync("create database d");
         string[] changes =
         [
@@ -109,7 +109,7 @@ public sealed class CatalogDerivationTests
     [Test, Category("Slow")]
     public async Task A_reader_that_lags_follows_large_and_small_changes_of_several_databases_at_once()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         string wide = $"create table wide ({string.Join(", ", Enumerable.Range(0, 300).Select(static i => $"c{i} int"))})";
         await node.RunAsync("create database a");
         await node.RunAsync("create database b");

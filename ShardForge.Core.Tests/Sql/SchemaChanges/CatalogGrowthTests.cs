@@ -72,7 +72,7 @@ public sealed class CatalogGrowthTests
     [Test]
     public async Task Work_does_not_grow_with_the_number_of_tables()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync(Start + Tables(0, FewTables));
         long[] small = await MeasureAsync(session, 1_000, static (runs, _) => runs == 3);
         await session.RunAsync(Tables(FewTables, ManyTables));
@@ -89,7 +89,7 @@ public sealed class CatalogGrowthTests
     [Test]
     public async Task Work_does_not_grow_with_the_ddl_that_the_transaction_has_run()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync(Start + "begin;" + Tables(0, FewTables));
         long small = await LeastAsync(1_000, 2);
         await session.RunAsync(Tables(FewTables, ManyTables));
@@ -133,7 +133,7 @@ public sealed class CatalogGrowthTests
     [Test]
     public async Task A_version_that_a_plan_keeps_alive_does_not_keep_its_caches()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync(Start + "select count(*) from pg_attribute, owners");
         CatalogImage planned = await node.Node.Sql.Catalogs.ReadLatestAsync(node.Node.Client, CancellationToken.None);
         CatalogObjects cached = planned.Objects;

@@ -19,7 +19,7 @@ public sealed class CatalogMergeTests
     [TestCase("create table x partition of parted default", "drop table parted")]
     public async Task R43_Changes_that_do_not_fit_together_fail_the_later_commit(string first, string second)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create schema s; create table t (id int primary key, a int, u int constraint uq unique);
             create table parted (k int) partition by list (k)
@@ -34,7 +34,7 @@ public sealed class CatalogMergeTests
     [Test]
     public async Task R43_A_rollback_to_a_savepoint_keeps_what_was_merged_after_it()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync("begin; create table own (); select from own; savepoint s");
         await node.RunAsync("create table other (n int); insert into other values (1)");
         Assert.That(await session.RunAsync("create table undone (); select n from other; rollback to s; select n from other; commit"),

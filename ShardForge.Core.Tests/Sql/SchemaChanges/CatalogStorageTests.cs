@@ -45,7 +45,7 @@ public sealed class CatalogStorageTests
         """, "drop schema z cascade")]
     public async Task A_drop_leaves_no_row_of_the_catalog_behind(string create, string drop)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create role r; create table kept (id int primary key);
             create function f() returns trigger language plpgsql as 'begin return new; end'
@@ -108,7 +108,7 @@ public sealed class CatalogStorageTests
     [Test]
     public async Task A_node_forgets_a_database_when_its_drop_is_committed()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         CatalogReader catalogs = new();
         ConcurrentQueue<DatabaseId> dropped = [];
         catalogs.Versions.Databases.Dropped += dropped.Enqueue;

@@ -59,7 +59,7 @@ public sealed class CatalogVersionTests
     [TestCase("delete from u where id = 1", "create table b.child (u int references b.u); insert into b.child values (1)")]
     public async Task A_cached_plan_follows_a_change_that_it_depends_on(string statement, string change)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync(Start);
         await using ShardForgeConnection session = await node.OpenAsync(Session);
         string before = await AnswerAsync(statement);
@@ -82,7 +82,7 @@ public sealed class CatalogVersionTests
     [Test]
     public async Task A_cached_plan_follows_temporary_tables_and_rollbacks()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync("create table t as select 1 as n; create temp table other ()");
         List<string> answers = [];
         foreach (string step in (string[])["begin", "savepoint s; create temp table t as select 2 as n", "rollback to s",
@@ -99,7 +99,7 @@ public sealed class CatalogVersionTests
     public async Task A_cached_plan_outlives_changes_that_it_does_not_depend_on()
     {
         string[] statements = ["select n, f(n), m > 'sad' from t where id = 100", "update u set n = 2", "select * from v"];
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync(Start);
         await using ShardForgeConnection session = await node.OpenAsync(Session);
         List<QueryPlan> before = await PlanAsync();
@@ -188,7 +188,7 @@ public sealed class CatalogVersionTests
     [Test]
     public async Task Drop_owned_does_not_deadlock_with_ddl_on_a_table_of_its_role()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("create role ann; create role cy; create table t (); alter table t owner to ann");
         await using ShardForgeConnection first = await node.OpenAsync("begin; alter table t add column c int");
         await using ShardForgeConnection second = await node.Sql.OpenConnectionAsync();
@@ -204,7 +204,7 @@ public sealed class CatalogVersionTests
     [Test]
     public async Task A_key_value_savepoint_undoes_ddl_too()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync("create table kept (n int); insert into kept values (1)");
         await using ShardForgeDbTransaction transaction = await session.BeginTransactionAsync();
         TransactionSavepoint savepoint = transaction.KeyValues.SetSavepoint();
@@ -221,7 +221,7 @@ public sealed class CatalogVersionTests
     [Test]
     public async Task A_rollback_to_a_key_value_savepoint_removes_later_sql_savepoints()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync("create table t (n int)");
         await using ShardForgeDbTransaction transaction = await session.BeginTransactionAsync();
         await session.RunAsync("savepoint earlier");
@@ -244,7 +244,7 @@ public sealed class CatalogVersionTests
     [TestCase("drop role ann", "grant bob to ann", "42704")]
     public async Task A_role_is_locked_only_against_ddl_that_concerns_it(string held, string waiting, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await node.RunAsync("create role ann; create role bob; create role cy; create table t (); grant create on schema public to public");
         await using ShardForgeConnection unrelated = await node.OpenAsync("begin; create table u (); grant select on u to cy");
         await using ShardForgeConnection first = await node.OpenAsync($"begin; {held}"), second = await node.Sql.OpenConnectionAsync();

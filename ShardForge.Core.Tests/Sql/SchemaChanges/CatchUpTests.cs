@@ -12,7 +12,7 @@ public sealed class CatchUpTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         _node.Changes().SmallTableRowsMax = 2;
         await _node.RunAsync("""
             create table t (id int primary key, u int not null, n int); insert into t select i, i, i % 3 from generate_series(1, 8) i

@@ -35,7 +35,7 @@ public sealed class FeatureLevelTests
     private static async Task<ShardForgeCluster> OpenAsync(int supported)
     {
         ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { ShardCount = 1, InitialFeatureLevel = FeatureLevels.Release05, SupportedFeatureLevel = supported });
+            new() { Durable = false, ShardCount = 1, InitialFeatureLevel = FeatureLevels.Release05, SupportedFeatureLevel = supported });
         await node.RunAsync("""
             create function hour_of(timestamptz) returns numeric immutable language sql as 'select extract(hour from $1)';
             create table t (id int primary key, at timestamptz); create index on t (hour_of(at))

@@ -43,7 +43,7 @@ public sealed class IndexSettingsTests
     [Category("Slow")]
     public async Task Every_session_gets_the_rows_of_its_own_settings(string setting, string column, string body)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection plain = await node.OpenAsync(Table), other = await node.OpenAsync(setting);
         string type = await plain.RunAsync($"select pg_typeof({column})::text from t limit 1");
         await plain.RunAsync(
@@ -76,7 +76,7 @@ public sealed class IndexSettingsTests
     [Category("Slow")]
     public async Task An_index_serves_another_time_zone_unless_it_reads_the_session(string column, string body, bool isUsed)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync($"""
             {Table}; create function f({(column == "at" ? "timestamptz" : "text")}) returns text immutable
             language {(body[0] == 'b' ? "plpgsql" : "sql")} as $${body}$$; create index computed on t (f({column}))
@@ -88,7 +88,7 @@ public sealed class IndexSettingsTests
     [Test]
     public async Task An_index_is_not_read_if_the_search_path_gives_its_function_another_meaning()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync("""
             create function rate() returns int immutable return 2; create schema tenant;
             create function tenant.rate() returns int immutable return 3; set search_path = tenant, public;
@@ -119,7 +119,7 @@ public sealed class IndexSettingsTests
     [Test]
     public async Task A_bulk_load_refuses_rows_that_mean_something_else_to_their_writer()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync($"{Reports}; create unique index on t (day_of(made)); {Berlin}");
         Assert.That(await session.RunAsync("""
             create table twin (like t including indexes); insert into twin values (1, '2021-07-01 00:30'), (2, '2021-07-01 23:30')
@@ -129,7 +129,7 @@ public sealed class IndexSettingsTests
     [Test]
     public async Task An_index_records_the_zone_that_it_reads_after_a_change_of_type()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync($"""
             {Berlin}; {Reports}; create function day_of(timestamp) returns date language sql immutable as 'select $1::date';
             create table local (made timestamp); create unique index on local (day_of(made));
@@ -144,7 +144,7 @@ public sealed class IndexSettingsTests
     public async Task An_index_of_an_earlier_release_is_reported_and_not_read_in_another_zone_until_it_is_rebuilt()
     {
         TestLog log = new();
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { LoggerFactory = log });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, LoggerFactory = log });
         node.Hurry();
         await node.RunAsync($"{Reports}; create unique index daily on t (day_of(made))");
         await OutdatedIndexTests.ReplaceIndexesAsync(node, static index => index with { Settings = null });
@@ -166,7 +166,7 @@ public sealed class IndexSettingsTests
     [Category("Slow")]
     public async Task Partitions_and_their_later_indexes_keep_the_zone_of_their_table()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection local = await node.OpenAsync($"""
             {Berlin}; {Reports}; create table days (made timestamptz) partition by range (day_of(made));
             create table june partition of days for values from ('2021-06-01') to ('2021-07-01')

@@ -14,7 +14,7 @@ public sealed class IndexUseTests
     [Test]
     public async Task An_index_is_used_only_when_it_contains_all_requested_rows()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create table t (id int primary key, a int, b text, c int); insert into t select i, i, i, i from generate_series(1, 900) i;
             create index positive on t (a) where c > 0; create index folded on t (lower(b)); create index hashed on t using hash (c)
@@ -28,7 +28,7 @@ public sealed class IndexUseTests
     [Test]
     public async Task Rows_and_index_entries_with_the_same_placement_value_share_a_slot()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create table customers (id int primary key);
             create table orders (customer bigint references customers, n int, code text, primary key (customer, n),
@@ -50,7 +50,7 @@ public sealed class IndexUseTests
     [Test]
     public async Task A_multi_page_index_on_an_idle_table_is_built_in_one_scan()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await node.RunAsync("""
             create table t (name text, id int, a int, b numeric, primary key (name, id));
             insert into t select chr(1 + i % 3), i, nullif(i * 7919 % 5000, 0), i / 4.0 from generate_series(1, 17000) i;
@@ -64,7 +64,7 @@ public sealed class IndexUseTests
     [Test]
     public async Task An_error_in_a_late_page_of_an_index_build_leaves_no_index()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         node.Hurry();
         await node.RunAsync("create table t (id int primary key); insert into t select generate_series(1, 9000)");
         Assert.That(await node.RunAsync("create index on t ((1 / (9000 - id)))").StateAsync(), Is.EqualTo("22012"));
@@ -76,7 +76,7 @@ public sealed class IndexUseTests
     public async Task An_index_scan_returns_rows_in_index_order_whatever_their_size(
         [Values(10, 30_000)] int bytes, [Values("index on t (a)", "unique index on t (a)")] string index)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync($"""
             create table t (id int primary key, a int, b text); create {index};
             insert into t select i, -i, i || repeat('x', {bytes}) from generate_series(1, 300) i
@@ -91,7 +91,7 @@ public sealed class IndexUseTests
     [Test]
     public async Task A_search_finds_a_value_that_is_inserted_after_many_searches_missed_it()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection session =
             await node.OpenAsync("create table t (id int primary key, a int); create index on t (a); insert into t values (1, 300)");
         for (int i = 0; i < 100; i++)

@@ -14,6 +14,7 @@ public sealed class LargeChangeTests
 
     private static readonly ShardForgeConfig s_small = new()
     {
+        Durable = false,
         ShardCount = 2,
         Limits = Limits.Default with { TransactionBytesMax = 64 * 1024, ValueBytesMax = 16 * 1024 },
     };

@@ -9,7 +9,7 @@ public sealed class LargeDuplicateTests
     public async Task A_new_unique_constraint_names_a_duplicate_that_is_stored_apart([Values("", "deferrable")] string timing)
     {
         await using ShardForgeCluster node =
-            await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Limits = Limits.Default with { KeyBytesMax = 32_000 } });
+            await ShardForgeCluster.OpenAsync(new() { Durable = false, Limits = Limits.Default with { KeyBytesMax = 32_000 } });
         await node.RunAsync("create table t (id int primary key, k text); insert into t select generate_series(1, 2), repeat('x', 20000)");
         ShardForgeSqlException error =
             (await Assert.ThrowsAsync<ShardForgeSqlException>(() => node.RunAsync($"alter table t add unique (k) {timing}")))!;

@@ -14,7 +14,7 @@ public sealed class LoadedRowTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await _node.RunAsync("""
             create table t (id int primary key, u int unique, body text); create index on t using gin ((array[u, length(body)]));
             create index on t (length(body)) include (u) where u % 2 = 0; insert into t values (1, 1), (-1, -1)

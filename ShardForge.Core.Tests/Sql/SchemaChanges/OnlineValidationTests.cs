@@ -12,7 +12,7 @@ public sealed class OnlineValidationTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         _node.Changes().SmallTableRowsMax = 2;
         await _node.RunAsync("""
             create table p (id int primary key, code int unique, unique (id, code));

@@ -17,7 +17,7 @@ public sealed class OutdatedIndexTests
     [Test]
     public async Task An_index_of_an_older_build_gives_no_wrong_answer_and_is_rebuilt()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         node.Hurry();
         await node.RunAsync("""
             create table t (id int primary key, name text); create unique index names on t ((name || ''));
@@ -44,7 +44,7 @@ public sealed class OutdatedIndexTests
     [Test]
     public async Task Only_indexes_that_depend_on_Unicode_or_time_zone_data_record_its_version()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("""
             create table t (id int primary key, s text, at timestamptz, r int4range, j jsonb);
             create function folded(text) returns text immutable return lower($1);
@@ -67,7 +67,7 @@ public sealed class OutdatedIndexTests
     public async Task An_index_of_another_collation_version_is_refused_by_name_until_it_is_rebuilt(string columns)
     {
         Assume.That(Icu.Instance, Is.Not.Null, "The host has no ICU.");
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync($"create table t ({columns}); insert into t values (1, 'b'), (2, 'Ä'); insert into t select i, 'n' || i "
             + "from generate_series(3, 9000) i");
 

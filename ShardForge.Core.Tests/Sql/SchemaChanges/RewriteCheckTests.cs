@@ -13,7 +13,7 @@ public sealed class RewriteCheckTests
     [TestCase("add token float default random() check (token < 0)", "23514")]
     public async Task An_old_row_has_to_pass_only_new_checks_and_those_of_converted_columns(string action, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync("""
             create table offers (id int, n int check (n > 0), due int check (due > current_setting('app.today')::int));
             set app.today = 1; insert into offers values (1, 1, 2); set app.today = 5

@@ -11,7 +11,7 @@ public sealed class RowTypeUserTests
     [TestCase("default 2 references t (b)", "alter table t drop a", "done")]
     public async Task A_change_that_the_expression_cannot_follow_is_refused(string clause, string change, string expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync($"create table t (a int, b int unique); insert into t values (1, 2); create table o (n int {clause})");
 
         Assert.That(await node.RunAsync(change).StateAsync(), Is.EqualTo(expected));

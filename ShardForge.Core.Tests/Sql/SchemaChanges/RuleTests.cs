@@ -18,7 +18,7 @@ public sealed class RuleTests
     [SetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         _node.Changes().SmallTableRowsMax = 2;
         await _node.RunAsync("""
             create table p (id int primary key, n int); insert into p select generate_series(1, 9), 0;

@@ -385,6 +385,7 @@ public sealed class AuditLogTests : IDisposable
 
     private Task<ShardForgeCluster> OpenAsync(bool trustsLocal = true) => ShardForgeCluster.OpenAsync(new()
     {
+        Durable = false,
         ShardCount = 1,
         LoggerFactory = _log,
         Postgres = new() { EndPoint = new(IPAddress.Loopback, 0), TrustLocal = trustsLocal, AdministratorPassword = Secret },

@@ -9,7 +9,7 @@ public sealed class StatisticsVisibilityTests
     public async Task Statistics_do_not_show_values_that_row_level_security_hides()
     {
         const string Query = "select count(*) from pg_stats where tablename = 't' and attname = 'secret'";
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync("""
             create role reader; create table t (secret text); insert into t values ('a'), ('a'); analyze t;
             grant select on t to reader; set role reader

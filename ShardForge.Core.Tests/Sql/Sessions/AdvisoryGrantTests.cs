@@ -77,7 +77,7 @@ public sealed class AdvisoryGrantTests
     [Test, Category("Slow")]
     public async Task Locks_with_extreme_keys_are_distinct_and_listed_and_many_are_released_together()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         string[] keys =
         [
             "-1", "-1, -1", "0, -1", "1, -1", "4294967295", "9223372036854775807", "'-9223372036854775808'::int8",
@@ -97,7 +97,7 @@ public sealed class AdvisoryGrantTests
     [Test]
     public async Task R72_the_locks_of_an_ended_lease_pass_to_their_waiters_and_it_gets_no_new_one()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         node.Node.Sql.Leases.Round = TimeSpan.FromHours(1);
         AdvisoryLocks locks = node.Node.Sql.AdvisoryLocks;
         NodeLease dead = new(node.Node.Client, Guid.AllBitsSet, TimeSpan.FromHours(1));
@@ -121,7 +121,7 @@ public sealed class AdvisoryGrantTests
     [Test]
     public async Task R72_a_session_depends_on_the_lease_only_while_it_has_a_lock()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         node.Node.Sql.Leases.Round = TimeSpan.FromHours(1);
         await using ShardForgeConnection holder = await node.OpenAsync(
             "select pg_advisory_lock(1), pg_advisory_xact_lock(2), pg_advisory_xact_lock(3)");

@@ -10,7 +10,7 @@ public sealed class DelayedAdvisoryReleaseTests
     [Test]
     public async Task A_session_takes_a_lock_again_only_after_its_delayed_release_and_then_keeps_it()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync("begin; select pg_advisory_xact_lock(1)");
         AdvisoryLocks locks = node.Node.Sql.AdvisoryLocks;
         TaskCompletionSource settled = new(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -85,7 +85,7 @@ public sealed class LeaseTests
     [TestCase("commit", "begin isolation level serializable; insert into t values (1)")]
     public async Task R73_nothing_is_committed_under_a_lock_whose_lease_has_ended_unnoticed(string last, string before)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table t (a int)");
         node.Node.Sql.Leases.Round = s_never;
         await using ShardForgeConnection session = await node.OpenAsync("select pg_advisory_lock(1)");
@@ -99,7 +99,7 @@ public sealed class LeaseTests
     [Test]
     public async Task R73_a_lease_that_ends_after_the_last_check_fails_the_commit()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table t (a int)");
         await using ShardForgeConnection session = await node.OpenAsync("begin; select pg_advisory_xact_lock(1); insert into t values (1)");
         ClientTransaction transaction = session.Session.Transaction.Store!.Transaction;
@@ -111,7 +111,7 @@ public sealed class LeaseTests
     [Test]
     public async Task Rolling_back_or_discarding_a_temporary_schema_does_not_terminate_the_session()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync("begin; create temp table t (a int); select from t; rollback");
         await session.RunAsync("begin; savepoint s; create temp table t (a int); select from t; rollback to s; select 1; commit");
         await session.RunAsync("select 1");

@@ -14,7 +14,7 @@ public sealed class NodeLeaseTests
     [SetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         _node.Node.Sql.Leases.Round = s_never;
     }
 

@@ -15,7 +15,7 @@ public sealed class RowFeedTests
     [Test, Category("Slow")]
     public async Task R140_A_backlog_of_small_and_large_commits_has_the_old_rows_of_each([Values(2, 5, 100)] int rowsAtOnce)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection session = await node.OpenAsync(
             "create table t (id int primary key, n int) with (colocation = false); insert into t select generate_series(0, 7)");
         StoreClient client = node.Node.Sql.Client;

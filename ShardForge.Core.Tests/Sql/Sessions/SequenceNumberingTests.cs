@@ -53,7 +53,7 @@ public sealed class SequenceNumberingTests
     [Test]
     public async Task R75_calls_that_share_requests_get_each_number_once_and_none_only_at_the_end([Values(1, 7)] int cache)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync($"create sequence s increment -2 minvalue -99 cache {cache}");
         Sequence sequence = (await node.Node.Sql.Catalogs.ReadLatestAsync(node.Node.Client, default)).Sequences.Single();
 
@@ -76,7 +76,7 @@ public sealed class SequenceNumberingTests
     [Test]
     public async Task Cached_numbers_do_not_outlive_the_definition_or_the_position_that_they_were_drawn_under()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection session = await node.OpenAsync("create sequence s cache 10");
         (string Change, string Numbers)[] steps =
         [
@@ -93,7 +93,7 @@ public sealed class SequenceNumberingTests
     [Test]
     public async Task Currval_follows_each_sequence_and_lastval_the_one_that_was_called_last()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync("create sequence s0; create sequence s1; create sequence s2");
         await using ShardForgeConnection session = await node.OpenAsync("select nextval('s0'), nextval('s1'), nextval('s2')");
         Random random = new(3);
@@ -119,7 +119,7 @@ public sealed class SequenceNumberingTests
     public async Task R77_the_copies_of_a_sequence_follow_their_own_definitions_also_before_the_commit()
     {
         const string Next = "select nextval('s')";
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync("create database a");
         await node.RunInAsync("a", $"create sequence s; {Next}");
         await node.RunAsync("create database b template a");
@@ -134,7 +134,7 @@ public sealed class SequenceNumberingTests
     [Test]
     public async Task The_creator_of_a_sequence_locks_it_like_any_caller_once_it_has_committed()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection creator = await node.OpenAsync("select 1");
         foreach (string name in (string[])["s", "t"])
         {

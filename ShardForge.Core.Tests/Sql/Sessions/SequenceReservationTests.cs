@@ -74,7 +74,7 @@ public sealed class SequenceReservationTests
     [Test]
     public async Task R76_a_stopping_node_gives_back_all_its_blocks_except_one_whose_row_has_changed()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         SequenceServer server = node.Node.Sql.Sequences.Server;
         SequenceServer other = new(node.Node.Client, node.Node.Sql.Peers, node.Node.Sql.Catalogs.Version);
         SequenceRule[] rules = [.. Enumerable.Range(0, 260).Select(static i => s_rule with { StateId = s_rule.StateId - i })];
@@ -92,7 +92,7 @@ public sealed class SequenceReservationTests
     [Test]
     public async Task R122_reading_a_sequence_leaves_its_block_but_a_surrender_ends_it()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         SequenceServer server = node.Node.Sql.Sequences.Server;
         Assert.That(await SurrenderAsync(), Is.EqualTo(new SequenceState(1, IsCalled: false)));
         await server.TakeAsync(s_rule, SequenceScope.Private, 3, default);
@@ -109,7 +109,7 @@ public sealed class SequenceReservationTests
     [Test]
     public async Task R83_numbers_that_were_drawn_ahead_go_to_the_next_calls_of_their_own_sequence_and_to_one_retry()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync("create sequence a; create sequence b start 100");
         Sequence[] both = [.. (await node.Node.Sql.Catalogs.ReadLatestAsync(node.Node.Client, default)).Sequences];
         (Sequence a, Sequence b, SessionSequences numbers) = (both[0], both[1], session.Session.Sequences);
@@ -147,7 +147,7 @@ public sealed class SequenceReservationTests
     [TestCase("primary key, a int generated always as (id + 1) stored", null)]
     public async Task R125_a_lock_request_draws_a_number_only_if_no_other_check_depends_on_it(string rest, bool? isLocked)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync($"create table parent (id int primary key); create table t (id serial {rest})");
         CatalogImage catalog = await node.Node.Sql.Catalogs.ReadLatestAsync(node.Node.Client, default);
         Table table = catalog.Tables.Single(static each => each.Name == "t");

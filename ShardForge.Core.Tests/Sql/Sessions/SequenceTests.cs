@@ -152,7 +152,7 @@ public sealed class SequenceTests
     [Test]
     public async Task R77_nextval_in_an_open_snapshot_uses_the_current_sequence_definition()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create sequence s");
         await using ShardForgeConnection old = await node.OpenAsync("begin isolation level repeatable read; select from pg_class");
         await node.RunAsync("alter sequence s restart with 1000 increment 5");
@@ -182,7 +182,7 @@ public sealed class SequenceTests
     [Test]
     public async Task A_block_allocated_by_an_older_build_invalidates_the_reservation()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create sequence s");
         await node.RunAsync(Next);
         SequenceState taken = new((await ReadRowAsync(node)).Last + 32, IsCalled: true);
@@ -335,7 +335,7 @@ public sealed class SequenceTests
     [TestCase("maxvalue 3 cycle", "1 2")]
     public async Task A_rolled_back_alter_sequence_repeats_no_number(string options, string taken)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         const string Altered = "select nextval('s') from generate_series(1, 2)";
         await node.RunAsync("create sequence s; select nextval('s') from generate_series(1, 3)");
         Assert.That(await node.RunAsync($"begin; alter sequence s {options}; {Altered}; rollback"), Is.EqualTo(taken));
@@ -347,7 +347,7 @@ public sealed class SequenceTests
     [Test]
     public async Task A_timeout_of_a_system_transaction_is_not_reported_as_the_timeout_of_the_user_transaction()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 2 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         Task<int> run = connection.Session.Engine.Client.RunSystemTransactionAsync<int>(static async (transaction, cancellationToken) =>
         {

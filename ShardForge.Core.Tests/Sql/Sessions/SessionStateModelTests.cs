@@ -11,7 +11,7 @@ public sealed class SessionStateModelTests
     private ShardForgeCluster _node = null!;
 
     [SetUp]
-    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
 
     [TearDown]
     public async Task CloseAsync() => await _node.DisposeAsync();

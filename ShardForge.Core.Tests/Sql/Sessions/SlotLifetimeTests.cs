@@ -22,7 +22,8 @@ public sealed class SlotLifetimeTests
     private HistoryHolds Holds => new(Client);
 
     [SetUp]
-    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, TimeProvider = _time });
+    public async Task OpenAsync() => _node = await ShardForgeCluster.OpenAsync(
+        new() { Durable = false, ShardCount = 1, TimeProvider = _time });
 
     [TearDown]
     public async Task CloseAsync() => await _node.DisposeAsync();

@@ -27,6 +27,7 @@ public sealed class SlotProgressTests
     {
         _node = await ShardForgeCluster.OpenAsync(new()
         {
+            Durable = false,
             ShardCount = 1,
             TimeProvider = _time,
             Postgres = new() { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), TrustLocal = true },

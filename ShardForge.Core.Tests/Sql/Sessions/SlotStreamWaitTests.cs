@@ -22,7 +22,8 @@ public sealed class SlotStreamWaitTests
     [Test, Category("Slow")]
     public async Task A_slow_consumer_gets_each_change_once_and_in_order_in_writes_of_bounded_size([Values] bool hasJournal)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1, OperationTimeout = SqlCalls.Limit });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new() { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit });
         await node.RunAsync($"{Table}; {Publish}");
         await node.RunAsync(Slot);
         string[] transactions = hasJournal ? [$"{Fill(1)}; truncate t; {Fill(201)}", "delete from t where id = 201"]
@@ -84,7 +85,7 @@ public sealed class SlotStreamWaitTests
     {
         HookedEngineFactory engines = new(StorageEngines.InMemory());
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new() { ShardCount = 1, OperationTimeout = SqlCalls.Limit, StorageEngine = engines });
+            new() { Durable = false, ShardCount = 1, OperationTimeout = SqlCalls.Limit, StorageEngine = engines });
         await node.RunAsync($"{Table}; alter table t replica identity full; insert into t values (1, 'a'); {Publish}");
         await node.RunAsync(Slot);
         await node.RunAsync("insert into t values (2, 'b')");

@@ -94,7 +94,7 @@ public sealed class LargeValueTests(int nodes, int replicas)
     public async Task Statements_give_the_answers_that_they_give_for_values_in_the_row()
     {
         await using ShardForgeTestCluster cluster = await StartAsync();
-        await using ShardForgeCluster inline = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster inline = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await inline.RunAsync(Schema);
         inline.Node.Transactions.StoresAsRelease03 = true;
         List<string> errors = [];
@@ -265,7 +265,7 @@ public sealed class LargeValueTests(int nodes, int replicas)
     [Test]
     public async Task The_feed_counts_an_unchanged_value_once_towards_its_limit()
     {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         int length = db.Node.Transactions.Limits.TransactionBytesMax / 5 * 3;
         await db.RunAsync($"{Schema}; insert into t values (1, 0, repeat('x', {length}))");
         FeedPosition start = await db.GetFeedPositionAsync();

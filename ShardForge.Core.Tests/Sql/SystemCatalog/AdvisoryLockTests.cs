@@ -8,7 +8,7 @@ public sealed class AdvisoryLockTests
     [Test]
     public async Task An_advisory_lock_blocks_until_its_session_releases_it_or_ends()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();
         await using ShardForgeConnection second = await node.Sql.OpenConnectionAsync();
         await RunAsync(first, "select pg_advisory_lock(42)");
@@ -27,7 +27,7 @@ public sealed class AdvisoryLockTests
     [Test]
     public async Task Shared_locks_are_compatible_and_transaction_level_locks_end_with_the_transaction()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();
         await using ShardForgeConnection second = await node.Sql.OpenConnectionAsync();
         await using (ShardForgeDbTransaction transaction = await first.BeginTransactionAsync())
@@ -48,7 +48,7 @@ public sealed class AdvisoryLockTests
     [Test]
     public async Task A_deadlock_between_advisory_locks_fails_with_40P01()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();
         await using ShardForgeConnection second = await node.Sql.OpenConnectionAsync();
         await RunAsync(first, "select pg_advisory_lock(1)");
@@ -65,7 +65,7 @@ public sealed class AdvisoryLockTests
     [Test]
     public async Task A_cancelled_wait_acquires_no_lock()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection first = await node.Sql.OpenConnectionAsync();
         await using ShardForgeConnection second = await node.Sql.OpenConnectionAsync();
         await RunAsync(first, "select pg_advisory_lock(1)");

@@ -12,7 +12,7 @@ public sealed class SchemaTests
     [OneTimeSetUp]
     public async Task OpenAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        _node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         _connection = await _node.Sql.OpenConnectionAsync();
         await using ShardForgeCommand create = new(
             "create table people (id int primary key, name varchar(20) not null unique); create table pets (id int, name text)",

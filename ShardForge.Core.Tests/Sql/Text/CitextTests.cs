@@ -10,7 +10,7 @@ public sealed class CitextTests
     [Test]
     public async Task A_view_that_a_restore_creates_without_a_search_path_keeps_its_meaning_and_its_type()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create extension citext; create table t (name citext); insert into t values ('ANN'), ('Bob')");
 
         await node.RunAsync("set search_path = ''; create view public.v as select nullif(name, 'ann') as name from public.t");
@@ -38,7 +38,7 @@ public sealed class CitextTests
     [Test]
     public async Task The_text_of_a_view_means_the_same_without_the_search_path()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync("""
             create extension citext; create table t (a citext); insert into t values ('Ab');
             create view v as select a = ('a' || 'B')::citext as one, a not like 'a!%' escape '!' as two, a in ('x', 'AB') as three,
@@ -54,7 +54,7 @@ public sealed class CitextTests
     [Test]
     public async Task The_text_of_a_policy_with_a_subquery_means_the_same_without_the_search_path()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync("""
             create extension citext; create table m (a citext); insert into m values ('AB');
             create table s (a citext); insert into s values ('Ab');
@@ -70,7 +70,7 @@ public sealed class CitextTests
     [Test]
     public async Task A_standard_function_body_does_not_depend_on_the_search_path_of_its_caller()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync(
             "create extension citext; create function f(a citext) returns int return (a = 'A')::int; set search_path = ''");
 
@@ -84,7 +84,7 @@ public sealed class CitextTests
     [TestCase("create procedure f() begin atomic select 1; delete from t where a = 'A'; end", "pg_get_functiondef('public.f'::regproc)")]
     public async Task A_dumped_definition_names_the_schema_of_its_operators(string definition, string query)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync(
             $"create extension citext; create table t (a citext, b int[]); {definition}; set search_path = ''");
 

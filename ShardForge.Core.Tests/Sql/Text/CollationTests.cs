@@ -12,7 +12,7 @@ public sealed class CollationTests
     [Test]
     public async Task An_index_serves_only_its_own_collation_also_when_sorts_and_joins_spill()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync("""
             create collation ci (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
             create table t (id int primary key, a text collate ci, b text);
@@ -36,7 +36,7 @@ public sealed class CollationTests
     [TestCase("create collation c (provider = icu, locale = 'und', rules = '&a < g')")]
     public async Task A_collation_whose_order_cannot_be_given_is_refused(string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         Assert.That(await node.RunAsync(statement).StateAsync(), Is.EqualTo("0A000"));
     }
 
@@ -45,7 +45,7 @@ public sealed class CollationTests
     [TestCase("select count(*) from (select from t group by a) s")]
     public async Task A_text_that_is_too_long_for_ICU_is_refused(string statement)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync("""
             create collation ci (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
             create view t as select repeat('a', 4194304 + i) collate ci as a from generate_series(1, 2) i

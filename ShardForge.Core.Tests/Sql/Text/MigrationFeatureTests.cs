@@ -14,7 +14,7 @@ public sealed class MigrationFeatureTests
     [Test]
     public async Task The_whole_row_in_a_type_change_has_only_the_visible_columns()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync("create table t (a int, b int); insert into t values (1, 2); alter table t alter b type text using t::text");
         Assert.That(await node.RunAsync("select b from t"), Is.EqualTo("(1,2)"));
     }
@@ -25,7 +25,7 @@ public sealed class MigrationFeatureTests
     [TestCase("pg_snapshot", "1:2:", "1:3:")]
     public async Task Rows_and_arrays_differ_if_a_value_without_equality_does(string type, string one, string other)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await node.RunAsync($"create table t (id int, v {type}); insert into t values (1, '{one}'), (1, '{other}')");
         Assert.That(await node.RunAsync("select count(*) from t a, t b where a is distinct from b"), Is.EqualTo("2"));
         Assert.That(await node.RunAsync("select count(*) from t a, t b where array[a.v] = array[b.v]"), Is.EqualTo("2"));
@@ -89,7 +89,7 @@ public sealed class MigrationFeatureTests
     [TestCase("select pg_describe_object('pg_am'::regclass, 2, 0)", "0A000")]
     public async Task The_last_statement_fails(string statements, string expected)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         string answer = "";
         foreach (string statement in statements.Split("; "))

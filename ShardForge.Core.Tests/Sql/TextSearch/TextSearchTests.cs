@@ -54,7 +54,7 @@ public sealed class TextSearchTests
     public async Task A_node_names_the_languages_that_the_database_uses_and_it_lacks()
     {
         using TestLog log = new();
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync("""
             create text search configuration own (copy = french);
             create table t (body text, words tsvector generated always as (to_tsvector('german', body)) stored);
@@ -100,7 +100,7 @@ public sealed class TextSearchTests
     [TestCase("select * from ts_stat('delete from t returning to_tsvector(body)')", "0A000")]
     public async Task What_cannot_be_done_is_refused(string statement, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await using ShardForgeConnection connection = await node.OpenAsync("""
             create extension ltree;
             create text search configuration own (copy = simple);

@@ -79,7 +79,7 @@ public sealed class DocumentFilterTests
     [TestCase("\"x\"", "numeric", "22P02")]
     public async Task A_cast_of_a_field_fails_for_a_value_that_does_not_fit(string value, string type, string state)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session =
             await node.OpenAsync($$"""create table t (doc jsonb); insert into t values ('{"n": 1}'), ('{"n": {{value}} }')""");
 

@@ -11,7 +11,7 @@ public sealed class FloatTextTests
     [Test]
     public async Task A_decimal_halfway_between_two_floats_is_not_their_text()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using DbCommand command = node.Sql.CreateCommand("select concat_ws(' ', 50001008::real, -1e23::float8, 1e22::float8)");
         Assert.That(await command.ExecuteScalarAsync(), Is.EqualTo("5.0001008e+07 -9.999999999999999e+22 1e+22"));
     }
@@ -40,7 +40,7 @@ public sealed class FloatTextTests
             .. Enumerable.Range(0, count).Select(_ => -BitConverter.Int32BitsToSingle(random.Next())),
         ];
 
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using DbConnection ours = await node.Sql.OpenConnectionAsync(), theirs = postgres.Connect();
         foreach (Array values in (Array[])[doubles, singles])
         {

@@ -13,7 +13,7 @@ public sealed class HostCultureTests
         CultureInfo culture = (CultureInfo)CultureInfo.InvariantCulture.Clone();
         (culture.NumberFormat.NegativeSign, culture.NumberFormat.NumberDecimalSeparator) = ("\u200E\u2212", ",");
         CultureInfo.CurrentCulture = culture;
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         string answer = await node.RunAsync("""
             set intervalstyle = iso_8601; create sequence s increment -1; create table t (n numeric(3,-1) default 15::numeric(3,-1));
             insert into t default values returning n, pg_typeof(-1), -1.5::float8, interval '-1 day', (select increment from

@@ -70,7 +70,7 @@ public sealed class NumericTests
     [Test]
     public async Task The_product_with_the_largest_scale_round_trips_through_a_row()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
 
         await node.RunAsync(
             "create table t (id int primary key, n numeric); insert into t values (1, 2e-8192 * 3e-8192), (2, 1e-9000 * 1e-9000)");
@@ -96,7 +96,7 @@ public sealed class NumericTests
     [TestCase("power(1.0001, 2147483647 + 0 * g)")]
     public async Task A_function_that_is_slow_for_a_single_value_can_be_cancelled(string expression)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.OpenAsync("set statement_timeout = 50");
 
         Assert.That(await connection.RunAsync($"select {expression} > 0 from generate_series(1, 1) g").StateAsync(), Is.EqualTo("57014"));

@@ -27,7 +27,7 @@ public sealed class LibrarySearchTests
     [Test]
     public async Task Thresholds_tags_joins_subqueries_and_policies_read_few_rows()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync(Setup);
         string vector = $"'{await session.RunAsync($"select {Target}")}'::vector", distance = $"(v <=> {vector})";
         string[] conditions =
@@ -54,7 +54,7 @@ public sealed class LibrarySearchTests
     [Test]
     public async Task A_rebuilt_index_serves_searches_at_once_and_has_the_writes_that_came_meanwhile()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync(Setup), writer = await node.Sql.OpenConnectionAsync();
         string search = $"select id from t order by v <=> {Target} limit 10";
         foreach (string rebuild in (string[])["reindex index nearest", "alter table t alter kind type numeric"])
@@ -79,7 +79,7 @@ public sealed class LibrarySearchTests
     [TestCase("l2", "<->", 64, "case when i % 200 = 0 then 0.2 else 1 end")]
     public async Task Recall_holds_whatever_the_lengths(string metric, string symbol, int dimensions, string length)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync($"""
             create extension vector; select setseed(0.5); create table t (id int primary key, v vector({dimensions}));
             create table topics as

@@ -30,7 +30,7 @@ public sealed class VectorIndexTests
     [TestCase("<=>", "cosine")]
     public async Task Recall_holds_with_filters_joins_and_policies_while_the_data_drifts_and_shrinks(string symbol, string metric)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await OpenAsync(node, metric);
         for (int first = 0; first < 12_000; first += 1_000)
             await InsertAsync(session, first, 1_000, centre: first / 4_000f);
@@ -58,7 +58,7 @@ public sealed class VectorIndexTests
     [TestCase(24, 250, 1_000)]
     public async Task Recall_holds_in_a_dense_cluster_among_scattered_vectors(int dimensions, int rows, int scatteredOneIn)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await node.OpenAsync($"""
             create extension vector; create table t (id int primary key, v vector({dimensions}));
             create index on t using hnsw (v vector_l2_ops)
@@ -77,7 +77,7 @@ public sealed class VectorIndexTests
     [Test]
     public async Task A_limit_gets_all_rows_that_pass_with_zero_vectors_and_nulls_last()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await OpenAsync(node, "cosine");
         await InsertAsync(session, 0, 3_000);
         await session.RunAsync($"insert into t values (-1, 0, array_fill(0, array[{Dimensions}])), (-2, 0, null); analyze");
@@ -101,7 +101,7 @@ public sealed class VectorIndexTests
     [Test]
     public async Task A_small_writer_does_not_wait_until_the_bulk_load_of_another_is_indexed()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await OpenAsync(node, "l2"), loader = await node.Sql.OpenConnectionAsync();
         ClientTransaction upkeep = await node.Node.Sql.Client.BeginTransactionAsync(options: null, default);
         await upkeep.GetForUpdateAsync([(await FindIndexAsync(node)).TotalsKey], default);
@@ -117,7 +117,7 @@ public sealed class VectorIndexTests
     [Test]
     public async Task A_selective_filter_uses_its_own_index()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await OpenAsync(node, "l2");
         await InsertAsync(session, 0, 3_000);
         await session.RunAsync("create index by_part on t (part); analyze");
@@ -130,7 +130,7 @@ public sealed class VectorIndexTests
     [Test]
     public async Task Ranks_joined_constants_and_volatile_columns_keep_the_index()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await OpenAsync(node, "l2");
         await InsertAsync(session, 0, 2_000);
         await session.RunAsync("""
@@ -167,7 +167,7 @@ public sealed class VectorIndexTests
     [Test]
     public async Task Many_equal_vectors_hide_no_other_row_and_ties_follow_further_keys()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await OpenAsync(node, "l2");
         string same = Draw(0);
         await InsertAsync(session, 0, 1_000);
@@ -186,7 +186,7 @@ public sealed class VectorIndexTests
     [Test]
     public async Task A_transaction_sees_its_snapshot_and_its_own_writes_and_does_not_conflict_with_the_upkeep()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await OpenAsync(node, "l2"), other = await node.OpenAsync("create table log (n int)");
         await InsertAsync(session, 0, 2_000);
         string target = Draw(0), query = Search("t", "<->", target);
@@ -248,7 +248,7 @@ public sealed class VectorIndexTests
     [Test]
     public async Task The_index_survives_a_rewrite_and_a_copy_and_check_finds_a_lost_list()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection session = await OpenAsync(node, "l2");
         await InsertAsync(session, 0, 1_500);
         await session.RunAsync("alter table t alter part type numeric");

@@ -171,7 +171,7 @@ public sealed class VectorStorageTests
 
     private static async Task<ShardForgeCluster> OpenAsync()
     {
-        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync(Create);
         return node;
     }

@@ -90,7 +90,7 @@ public sealed class VectorTreeTests
     [TestCase("l2", "<->"), TestCase("ip", "<#>"), Category("Slow")]
     public async Task Rows_are_found_after_they_have_changed_their_band_their_key_or_the_predicate(string metric, string symbol)
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync($"""
             create extension vector; create table t (id int primary key, v vector(2), shown bool);
             create index on t using hnsw (v vector_{metric}_ops) where shown
@@ -120,7 +120,7 @@ public sealed class VectorTreeTests
     public async Task A_tree_grows_to_three_levels_and_shrinks_to_one_list()
     {
         // Long keys and vectors make the lists of both lower levels short.
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { ShardCount = 1 });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         await node.RunAsync("""
             create extension vector; create table t (id text primary key, n int, v vector(2000));
             create index on t using hnsw (v vector_cosine_ops)

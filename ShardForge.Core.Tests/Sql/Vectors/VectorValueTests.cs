@@ -12,7 +12,7 @@ public sealed class VectorValueTests
     [OneTimeSetUp]
     public async Task StartAsync()
     {
-        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1 });
+        _node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
         await _node.RunAsync("create extension vector; create table t (id int primary key, v vector(2), h halfvec(2), many vector[])");
     }
 

@@ -78,6 +78,7 @@ public sealed class BrokenClientTests
         FakeTimeProvider clock = new(DateTimeOffset.UtcNow);
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             TimeProvider = clock,
             Postgres = new() { EndPoint = new(System.Net.IPAddress.Loopback, 0), AdministratorPassword = WireNode.Password },
         });

@@ -152,7 +152,7 @@ public sealed class ErrorAfterCommitTests
     [Test]
     public async Task A_session_of_the_command_line_says_that_it_has_committed_when_its_node_stops()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection admin = await node.Sql.OpenConnectionAsync();
         await admin.AskAsync("create table t (id int)");
         await using IAdminSqlSession sql = await node.Admin.OpenSqlAsync();

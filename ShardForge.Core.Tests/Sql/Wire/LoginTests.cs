@@ -73,7 +73,8 @@ public sealed class LoginTests
     [Test]
     public void Password_authentication_without_TLS_is_refused_before_the_node_opens()
     {
-        ShardForgeConfig config = new() { Postgres = new PostgresListenerOptions { EndPoint = new IPEndPoint(IPAddress.Any, 0) } };
+        ShardForgeConfig config =
+            new() { Durable = false, Postgres = new PostgresListenerOptions { EndPoint = new IPEndPoint(IPAddress.Any, 0) } };
         Assert.That(Assert.Throws<ConfigurationException>(() => ShardForgeCluster.Open(config))!.Message,
             Does.Contain("Postgres.ServerCertificate"));
     }

@@ -11,7 +11,7 @@ public sealed class NotificationTests
     [Test]
     public async Task Only_committed_notifications_are_delivered_once_and_in_order()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection listener = await node.Sql.OpenConnectionAsync(), sender = await node.Sql.OpenConnectionAsync();
         await listener.AskAsync("begin; listen c");
         await sender.AskAsync("notify c, 'early'; create table t (id int primary key)");
@@ -37,7 +37,7 @@ public sealed class NotificationTests
     [Test]
     public async Task A_listener_that_does_not_read_gets_an_error_for_the_lost_notifications()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection slow = await node.Sql.OpenConnectionAsync(), sender = await node.Sql.OpenConnectionAsync();
         await slow.AskAsync("listen c");
         await sender.AskAsync("listen done; select count(pg_notify('c', lpad(n::text, 7999))) from generate_series(1,1100) n; notify done");
@@ -82,7 +82,7 @@ public sealed class NotificationTests
     [Test]
     public async Task Warnings_reach_an_in_process_connection()
     {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig());
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
         await using ShardForgeConnection connection = await node.Sql.OpenConnectionAsync();
         List<string> heard = [];
         connection.Notice += (_, notice) => heard.Add($"{notice.Severity} {notice.SqlState}");

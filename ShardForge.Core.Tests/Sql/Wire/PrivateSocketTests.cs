@@ -19,8 +19,10 @@ public sealed class PrivateSocketTests
     [SupportedOSPlatform("linux")]
     public async Task Each_node_has_a_socket_that_only_its_user_reaches_and_that_disposal_removes()
     {
-        await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, ClusterName = "a" });
-        await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { ShardCount = 1, ClusterName = "b" });
+        await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { Durable = false, ShardCount = 1, ClusterName = "a" });
+        await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { Durable = false, ShardCount = 1, ClusterName = "b" });
         string[] asked = await Task.WhenAll(Enumerable.Range(0, 8).Select(_ => Task.Run(() => first.ConnectionString)));
         string directory = new NpgsqlConnectionStringBuilder(asked[0]).Host!;
 
@@ -80,7 +82,7 @@ public sealed class PrivateSocketTests
     public async Task Nodes_that_listen_for_peers_have_the_same_host_and_sockets_of_their_own()
     {
         Assume.That(PrivateSocketDirectory.TryCreateInHome(), Is.Not.Null, "the user has a home directory");
-        ShardForgeConfig config = new() { ShardCount = 1, ListenEndPoint = new IPEndPoint(IPAddress.Loopback, 0) };
+        ShardForgeConfig config = new() { Durable = false, ShardCount = 1, ListenEndPoint = new IPEndPoint(IPAddress.Loopback, 0) };
         await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(config with { ClusterName = "a" });
         await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(config with { ClusterName = "b" });
         NpgsqlConnectionStringBuilder address = new(first.ConnectionString);
@@ -130,7 +132,7 @@ public sealed class PrivateSocketTests
     public async Task A_host_provides_the_data_source_and_accepts_connections_before_it_has_started()
     {
         await using ServiceProvider services =
-            new ServiceCollection().AddShardForge(new ShardForgeConfig { ShardCount = 1 }).BuildServiceProvider();
+            new ServiceCollection().AddShardForge(new ShardForgeConfig { Durable = false, ShardCount = 1 }).BuildServiceProvider();
         await QueryAsync(services.GetRequiredService<ShardForgeCluster>().ConnectionString, "create table t as select 7 as n");
 
         await using DbCommand command = services.GetRequiredService<DbDataSource>().CreateCommand("select n from t");

@@ -381,6 +381,7 @@ public sealed class ReplicationTests
         ShiftedClock clock = new();
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
+            Durable = false,
             TimeProvider = clock,
             Postgres = new PostgresListenerOptions { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), TrustLocal = true },
         });

@@ -25,7 +25,7 @@ internal sealed class WireNode : IAsyncDisposable
     {
         PostgresListenerOptions options = new() { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), TrustLocal = true };
         ShardForgeCluster cluster = await ShardForgeCluster.OpenAsync(
-            new ShardForgeConfig { Postgres = change is null ? options : change(options) });
+            new ShardForgeConfig { Durable = false, Postgres = change is null ? options : change(options) });
         NpgsqlConnectionStringBuilder builder = ConnectionString((IPEndPoint)cluster.PostgresEndPoint!);
         return new WireNode(cluster, NpgsqlDataSource.Create(builder));
     }
