@@ -18,16 +18,19 @@ internal static class FeatureLevels
     /// <summary>Everything that version 0.5 adds, such as vectors, publications and replication slots.</summary>
     public const int Release05 = 6;
 
+    /// <summary>Everything that version 0.6 adds, such as encryption, purges and SSTables of format 3.</summary>
+    public const int Release06 = 7;
+
     /// <summary>
     /// The lowest level at which this build serves. It raises an older cluster to this level first (R195), so no other code asks for it.
     /// </summary>
-    public const int MinSupported = Release05;
+    public const int MinSupported = Release06;
 
     /// <summary>
-    /// Everything that version 0.6 adds. Code does not name this level, but the constant of its feature below. A new cluster starts here,
+    /// Everything that version 0.7 adds. Code does not name this level, but the constant of its feature below. A new cluster starts here,
     /// and an upgraded one gets here when the user finishes the upgrade or asks for such a feature.
     /// </summary>
-    public const int Release06 = 7;
+    public const int Release07 = 8;
 
     /// <summary>The extension vector, with its types and indexes.</summary>
     public const int Vectors = Release05;
@@ -75,7 +78,7 @@ internal static class FeatureLevels
     public const int Purges = Release06;
 
     /// <summary>The highest level that this build supports.</summary>
-    public const int Supported = Release06;
+    public const int Supported = Release07;
 
     /// <summary>Returns the version that a node runs, judged by its level if it has reported none.</summary>
     /// <param name="reported">The version that the node reports, or null.</param>
@@ -87,6 +90,7 @@ internal static class FeatureLevels
         (null, Release03) => "0.3.0",
         (null, Release04) => "0.4.0",
         (null, Release05) => "0.5.0",
+        (null, Release06) => "0.6.0",
         _ => reported,
     };
 }
