@@ -1,6 +1,8 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
+using ShardForge.Tests.Sql.Concurrency;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Tests;
 
@@ -13,4 +15,9 @@ public sealed class SqlWiring
 
     [OneTimeSetUp]
     public void ChoosePlacement() => Homes.ColocatesByDefault = static () => !SpreadAttribute.AppliesToCurrentTest();
+
+    /// <summary>With <c>SHARDFORGE_STAGING_BYTES=0</c>, every SQL transaction of every test stages its writes.</summary>
+    [OneTimeSetUp]
+    public void ChooseStaging() =>
+        StagedOutcomes.DefaultBufferBytes = TestSettings.Number("SHARDFORGE_STAGING_BYTES", (int)StagedOutcomes.DefaultBufferBytes);
 }

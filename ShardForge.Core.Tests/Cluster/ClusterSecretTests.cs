@@ -1,5 +1,4 @@
 using System.Net;
-using System.Net.Sockets;
 using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Configuration;
 using ShardForge.Hosting;
@@ -22,7 +21,7 @@ public sealed class ClusterSecretTests
     public async Task Node_joins_only_with_the_cluster_secret(string? ofCluster, string? ofStranger)
     {
         using CancellationTokenSource limit = new(s_patience);
-        IPEndPoint[] addresses = FreeAddresses(3);
+        IPEndPoint[] addresses = TestPorts.Addresses(3);
         await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(
             new() { Durable = false, ListenEndPoint = addresses[0], ShardCount = 1, ClusterSecret = ofCluster }, limit.Token);
         await first.PutAsync("key", "value");
@@ -47,7 +46,7 @@ public sealed class ClusterSecretTests
     {
         using CancellationTokenSource limit = new(s_patience * 3);
         using TempFolder folder = new();
-        IPEndPoint[] addresses = FreeAddresses(3);
+        IPEndPoint[] addresses = TestPorts.Addresses(3);
         ShardForgeCluster[] nodes = await Task.WhenAll(Enumerable.Range(0, 3).Select(index => OpenAsync(index, null, allows: false)));
         try
         {
@@ -138,15 +137,5 @@ public sealed class ClusterSecretTests
 
         Assert.That(SecurityAdvice.For(config).Select(static advice => advice.Split(' ')[1]),
             Is.EqualTo(hasTls || address == "127.0.0.1" ? [] : (string[])["PeerTls", "Postgres:RequireTls"]));
-    }
-
-    internal static IPEndPoint[] FreeAddresses(int count)
-    {
-        Socket[] sockets = [.. Enumerable.Range(0, count)
-            .Select(static _ => new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp))];
-        Array.ForEach(sockets, static socket => socket.Bind(new IPEndPoint(IPAddress.Loopback, 0)));
-        IPEndPoint[] addresses = Array.ConvertAll(sockets, static socket => (IPEndPoint)socket.LocalEndPoint!);
-        Array.ForEach(sockets, static socket => socket.Dispose());
-        return addresses;
     }
 }

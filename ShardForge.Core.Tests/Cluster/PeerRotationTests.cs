@@ -121,7 +121,7 @@ public sealed class PeerRotationTests
     private sealed class Writers : IAsyncDisposable
     {
         private readonly TempFolder _folder = new();
-        private readonly IPEndPoint[] _addresses = ClusterSecretTests.FreeAddresses(3);
+        private readonly IPEndPoint[] _addresses = TestPorts.Addresses(3);
         private readonly ShardForgeCluster[] _nodes = new ShardForgeCluster[3];
         private readonly ConcurrentQueue<string>[] _written = [[], [], []];
         private readonly CancellationTokenSource _stop = new();

@@ -1,7 +1,6 @@
 using System.Net;
 using Microsoft.Extensions.Configuration;
 using ShardForge.Hosting;
-using ShardForge.Tests.Cli;
 using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Hosting;

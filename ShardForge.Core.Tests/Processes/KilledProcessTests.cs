@@ -1,6 +1,4 @@
 using System.Globalization;
-using System.Net;
-using System.Net.Sockets;
 using NUnit.Framework;
 using NUnit.Framework.Interfaces;
 
@@ -66,7 +64,7 @@ public sealed class KilledProcessTests : IDisposable
     public async Task Three_nodes_killed_at_once_during_writes_keep_every_acknowledged_write()
     {
         WriteRecord[] records = [new("n1"), new("n2"), new("n3")];
-        Dictionary<string, int> ports = FindPorts(records);
+        Dictionary<string, int> ports = ProcessPorts.Find(records);
         for (int round = 0; round <= _rounds; round++)
         {
             NodeProcess[] nodes = [.. records.Select(record => StartNode(record, ports))];
@@ -94,7 +92,7 @@ public sealed class KilledProcessTests : IDisposable
     public async Task Nodes_killed_one_at_a_time_in_the_middle_of_writes_lose_no_acknowledged_write()
     {
         WriteRecord[] records = [new("n1"), new("n2"), new("n3")];
-        Dictionary<string, int> ports = FindPorts(records);
+        Dictionary<string, int> ports = ProcessPorts.Find(records);
         NodeProcess[] nodes = [.. records.Select(record => StartNode(record, ports))];
         try
         {
@@ -160,40 +158,6 @@ public sealed class KilledProcessTests : IDisposable
         TestContext.Out.WriteLine(
             $"round {round}: {records.Sum(static record => record.AcknowledgedCount):N0} writes acknowledged so far, all there through "
             + $"{nodes.Count} node(s)");
-    }
-
-    /// <summary>
-    /// Returns ports that are free now. They are below the ephemeral port range, so the operating system will not hand them out.
-    /// A fixture that runs beside this one leaves the first ports to it by <paramref name="skipped"/>.
-    /// </summary>
-    internal static Dictionary<string, int> FindPorts(IEnumerable<WriteRecord> records, int skipped = 0)
-    {
-        const int First = 20_000, Count = 12_000;
-        int port = First + (((Environment.ProcessId * 37) + skipped) % Count);
-        Dictionary<string, int> ports = [];
-        foreach (WriteRecord record in records)
-        {
-            do
-                port = First + ((port - First + 1) % Count);
-            while (!IsFree(port));
-            ports.Add(record.NodeId, port);
-        }
-
-        return ports;
-    }
-
-    private static bool IsFree(int port)
-    {
-        try
-        {
-            using Socket socket = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
-            socket.Bind(new IPEndPoint(IPAddress.Loopback, port));
-            return true;
-        }
-        catch (SocketException)
-        {
-            return false;
-        }
     }
 
     private static int? ReadVariable(string name) =>

@@ -31,7 +31,7 @@ internal static class SuiteRun
         Console.SetOut(TextWriter.Null);
         (test.Seed, IsRunning) = (options.Seed, true);
         TaskField("s_asyncDebuggingEnabled").SetValue(null, options.Explains);
-        using (SuiteTests.UseFolder())
+        using (SuiteTests.UseFolder(test))
         using (SuiteHooks.UseTemporaryFolder())
             Scheduler.Run(dice.Split(), () => Report.Watch(DirectAsync(test, options.Faults.Split(','), dice)));
         IsRunning = false;

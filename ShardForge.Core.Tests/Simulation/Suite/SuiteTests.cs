@@ -10,17 +10,18 @@ using NUnit.Framework.Internal;
 namespace ShardForge.Tests.Simulation;
 
 /// <summary>The tests of <c>ShardForge.Core.Tests</c> that the simulation can run, as <c>Tests.txt</c> lists them.</summary>
-/// <remarks>They are loaded from that project's own output, so the workloads need not wait for its build.</remarks>
+/// <remarks>They are loaded from their projects' own output, so the workloads need not wait for those builds.</remarks>
 internal static class SuiteTests
 {
     private const string Name = "ShardForge.Core.Tests", Root = "ShardForge.Tests.", BaseDirectory = "APP_CONTEXT_BASE_DIRECTORY";
 
     private static readonly string[] s_lines = [.. Scope.ReadLines("Tests.txt")];
-    private static readonly string s_folder = Path.Combine(SourceMap.Folder + ".Tests", "bin",
-        typeof(SuiteTests).Assembly.GetCustomAttribute<AssemblyConfigurationAttribute>()!.Configuration,
-        $"net{Environment.Version.Major}.0");
-
-    public static string File => Path.Combine(s_folder, Name + ".dll");
+    private static readonly string[] s_files =
+    [
+        FileOf("", Name),
+        .. Directory.GetDirectories(Path.Combine(SourceMap.Folder + ".Tests", "Projects")).Select(Path.GetFileName)
+            .Order(StringComparer.Ordinal).Select(static part => FileOf($"Projects/{part}", $"ShardForge.Core.{part}.Tests")),
+    ];
 
     /// <summary>The tests, by their full names without the root namespace.</summary>
     /// <exception cref="InvalidOperationException">The tests were not built.</exception>
@@ -37,35 +38,49 @@ internal static class SuiteTests
             : throw new InvalidOperationException($"Tests.txt has no test whose name contains '{text}'.");
     }
 
-    /// <summary>Lets the tests find the files that are copied to their output, until the result is disposed.</summary>
-    public static IDisposable UseFolder()
+    /// <summary>Lets a test find the files that are copied to its output, until the result is disposed.</summary>
+    public static IDisposable UseFolder(Test test) =>
+        UseFolder(Array.Find(s_files, file => Path.GetFileNameWithoutExtension(file) == test.TypeInfo!.Assembly.GetName().Name)!);
+
+    private static IDisposable UseFolder(string assembly)
     {
         object? own = AppContext.GetData(BaseDirectory);
-        AppContext.SetData(BaseDirectory, s_folder + '/');
+        AppContext.SetData(BaseDirectory, Path.GetDirectoryName(assembly) + '/');
         return new Undo(() => AppContext.SetData(BaseDirectory, own));
     }
 
     private static Dictionary<string, Test> Load()
     {
-        if (!System.IO.File.Exists(File))
-            throw new InvalidOperationException($"{File} is missing. Build {Name} first.");
+        if (Array.Find(s_files, static file => !File.Exists(file)) is { } missing)
+            throw new InvalidOperationException($"{missing} is missing. Build the solution first.");
 
         // The tests may ask for a newer version of a package that this program has loaded.
         AssemblyLoadContext.Default.Resolving += static (context, name) =>
             context.Assemblies.FirstOrDefault(each => each.GetName().Name == name.Name)
-            ?? Directory.GetFiles(s_folder, name.Name + ".dll").Select(context.LoadFromAssemblyPath).FirstOrDefault();
+            ?? s_files.SelectMany(file => Directory.GetFiles(Path.GetDirectoryName(file)!, name.Name + ".dll"))
+                .Select(context.LoadFromAssemblyPath).FirstOrDefault();
         AssemblyLoadContext.Default.ResolvingUnmanagedDll += static (_, name) =>
-            NativeLibrary.TryLoad(Path.Combine(s_folder, "runtimes", "linux-x64", "native", $"lib{name}.so"), out nint handle) ? handle : 0;
-        using IDisposable folder = UseFolder();
+            s_files.Select(file => Path.Combine(Path.GetDirectoryName(file)!, "runtimes", "linux-x64", "native", $"lib{name}.so"))
+                .Select(static path => NativeLibrary.TryLoad(path, out nint handle) ? handle : 0).FirstOrDefault(static each => each != 0);
         Randomizer.InitialSeed = 1;
-        Dictionary<string, Test> all =
-            LeavesOf(new DefaultTestAssemblyBuilder().Build(Assembly.Load(Name), new Dictionary<string, object>()))
+        Dictionary<string, Test> all = s_files.SelectMany(TestsOf)
             .Select(static test => (Name: test.FullName[Root.Length..], Test: test))
             .Where(static each => IsListed(each.Name))
             .DistinctBy(static each => each.Name, StringComparer.Ordinal)
             .ToDictionary(static each => each.Name, static each => each.Test, StringComparer.Ordinal);
         return Array.Find(s_lines, line => line[0] == '+' && !all.Keys.Any(name => name.AsSpan().StartsWith(line.AsSpan(2)))) is { } idle
             ? throw new InvalidOperationException($"No test matches the line '{idle}' of Tests.txt.") : all;
+    }
+
+    private static string FileOf(string project, string assembly) => Path.Combine(SourceMap.Folder + ".Tests", project, "bin",
+        typeof(SuiteTests).Assembly.GetCustomAttribute<AssemblyConfigurationAttribute>()!.Configuration,
+        $"net{Environment.Version.Major}.0", assembly + ".dll");
+
+    private static IEnumerable<Test> TestsOf(string file)
+    {
+        using IDisposable folder = UseFolder(file);
+        Assembly assembly = Assembly.Load(Path.GetFileNameWithoutExtension(file));
+        return LeavesOf(new DefaultTestAssemblyBuilder().Build(assembly, new Dictionary<string, object>()));
     }
 
     private static IEnumerable<Test> LeavesOf(ITest test) =>

@@ -29,7 +29,7 @@ public sealed class LockChaosTests
         string root = Directory.CreateTempSubdirectory("shardforge-locks-").FullName;
         WriteRecord[] records = [.. Enumerable.Range(0, nodes).Select(static node => new WriteRecord($"n{node}"))];
         IEnumerable<WriteRecord> listeners = records.Select(static each => new WriteRecord($"sql-{each.NodeId}"));
-        Dictionary<string, int> ports = KilledProcessTests.FindPorts([.. records, .. listeners], skipped: 16);
+        Dictionary<string, int> ports = ProcessPorts.Find([.. records, .. listeners], skipped: 16);
         NodeProcess[] processes = [.. Enumerable.Range(0, nodes).Select(Start)];
         int splits = 0, seconds = TestSettings.Number("SHARDFORGE_SECONDS", 0);
         Stopwatch clock = Stopwatch.StartNew();

@@ -10,6 +10,8 @@ internal static class TestPorts
     public static Dictionary<string, EndPoint> Members(int count) => Free(count).Index()
         .ToDictionary(static each => $"n{each.Index + 1}", static EndPoint (each) => new IPEndPoint(IPAddress.Loopback, each.Item));
 
+    public static IPEndPoint[] Addresses(int count) => [.. Free(count).Select(static port => new IPEndPoint(IPAddress.Loopback, port))];
+
     public static int[] Free(int count)
     {
         // All sockets stay bound until every port is known, so that the ports are distinct.

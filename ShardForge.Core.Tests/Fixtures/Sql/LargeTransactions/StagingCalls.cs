@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using ShardForge.Mvcc;
 using ShardForge.Replication;
 using ShardForge.Sql;
@@ -17,11 +16,6 @@ internal static class StagingCalls
         create table t (id int primary key, code int unique, v int); create index on t (v);
         insert into t select i, i, 0 from generate_series(1, 40) i
         """;
-
-    /// <summary>With <c>SHARDFORGE_STAGING_BYTES=0</c>, every SQL transaction of every test stages its writes.</summary>
-    [ModuleInitializer]
-    public static void ReadEnvironment() =>
-        StagedOutcomes.DefaultBufferBytes = TestSettings.Number("SHARDFORGE_STAGING_BYTES", (int)StagedOutcomes.DefaultBufferBytes);
 
     /// <summary>Starts nodes that have <see cref="Table"/>, and that stage all rows before each batch and at the commit.</summary>
     public static async Task<ShardForgeTestCluster> StartAsync(int nodes, IStorageEngineFactory? engine = null)
