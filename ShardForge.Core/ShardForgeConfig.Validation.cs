@@ -3,6 +3,7 @@ using System.Text;
 using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Metadata.Members;
+using ShardForge.Network;
 using ShardForge.Storage;
 using ShardForge.Storage.Memory;
 
@@ -12,6 +13,8 @@ namespace ShardForge;
 public sealed partial record ShardForgeConfig
 {
     internal const int NameBytesMax = 128, ShardCountMax = 4_096, MembersMax = 1_000;
+    private const string SecretRemedy =
+        "Make a secret with `openssl rand -base64 32`, and give it to all nodes, such as in the variable ShardForge__ClusterSecret";
     private const int LabelsMax = 16, LabelLengthMax = 63, ShardDirectoriesMax = 64;
     private const long MaxShardBytesMin = 64 * 1024, MoveBytesPerSecondMin = 64 * 1024, MemoryBytesMin = 64 * 1024 * 1024;
     private static readonly TimeSpan s_operationTimeoutMax = TimeSpan.FromDays(1), s_historyWindowMax = TimeSpan.FromDays(365);
@@ -55,6 +58,10 @@ public sealed partial record ShardForgeConfig
         ValidateLimits();
         ValidateStorageNodes();
         ValidateAddresses();
+        Require(ClusterSecret is not null || PeerTls is not null || (ListenEndPoint is null && StorageNodes is null), nameof(ClusterSecret),
+            $"is not set, and {(StorageNodes is null ? nameof(ListenEndPoint) : nameof(StorageNodes))} needs it or PeerTls, because anybody "
+            + $"who reaches a peer port could read and change all data. {SecretRemedy}. If a cluster of version 0.6 runs without a secret, "
+            + "also set AllowPeersWithoutSecret until all nodes have it");
         PeerTls?.WithFilesAsFunctions().Validate();
         Postgres?.Validate();
     }
@@ -62,8 +69,9 @@ public sealed partial record ShardForgeConfig
     private void ValidateSecrets()
     {
         const int AdditionalSecretsMax = 8;
-        Require(ClusterSecret is null || ClusterSecret.Trim().Length > 0, nameof(ClusterSecret),
-            "is blank; give a long random text, or null for none");
+        string? weakness = ClusterSecret is null ? null : SecretStrength.FindWeakness(ClusterSecret);
+        Require(weakness is null, nameof(ClusterSecret), $"{weakness}. {SecretRemedy}" + (string.IsNullOrWhiteSpace(ClusterSecret) ? ""
+            : ". If a cluster of version 0.6 runs with this secret, put it into AdditionalClusterSecrets until all nodes have the new one"));
         Require(AdditionalClusterSecrets is { Count: <= AdditionalSecretsMax } && !AdditionalClusterSecrets.Any(string.IsNullOrWhiteSpace),
             nameof(AdditionalClusterSecrets), $"must be a list of at most {AdditionalSecretsMax} secrets, none of which is blank");
         Require(ClusterSecret is not null || AdditionalClusterSecrets.Count == 0, nameof(AdditionalClusterSecrets),

@@ -90,7 +90,8 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>
     /// The address on which this node listens for other nodes. With null, the default, a node in <see cref="StorageNodes"/> takes it
-    /// from its entry, and listens on <c>0.0.0.0</c> if that has a host name. Any other node does not listen.
+    /// from its entry, and listens on <c>0.0.0.0</c> if that has a host name. Any other node does not listen. A node that listens
+    /// needs <see cref="ClusterSecret"/> or <see cref="PeerTls"/>.
     /// </summary>
     public IPEndPoint? ListenEndPoint { get; init; }
 
@@ -98,8 +99,8 @@ public sealed partial record ShardForgeConfig
     /// The nodes that store the data, as one list for all copies of a service: <c>shop-0.internal:7400, shop-1.internal:7400,
     /// shop-2.internal:7400</c>. An entry can have a name, as in <c>n1=10.0.0.1:7400</c>. A process that finds itself in the list, by its
     /// host or by <see cref="NodeId"/>, is a storage node, and takes its id and its listener from there. Any other process is a client
-    /// node. The list replaces <see cref="Members"/> and <see cref="Join"/>. Set <see cref="ClusterSecret"/> too, or whoever reaches the
-    /// port can be a client node. Null by default. See <c>docs/scaling.md</c>.
+    /// node. The list replaces <see cref="Members"/> and <see cref="Join"/>. It needs <see cref="ClusterSecret"/> or
+    /// <see cref="PeerTls"/>. Null by default. See <c>docs/scaling.md</c>.
     /// </summary>
     public string? StorageNodes { get; init; }
 
@@ -127,32 +128,36 @@ public sealed partial record ShardForgeConfig
     public IReadOnlyDictionary<string, string> Labels { get; init; } = new Dictionary<string, string>();
 
     /// <summary>
-    /// The certificates for mutual TLS, which encrypts and authenticates connections between nodes. With null, the default, connections are
-    /// not encrypted. Set it on all nodes of a cluster or on none; a running cluster gets there with <see cref="AllowPeersWithoutTls"/>.
+    /// The certificates for mutual TLS, which encrypts and authenticates connections between nodes. With null, the default,
+    /// <see cref="ClusterSecret"/> does both. Set it on all nodes of a cluster or on none; a running cluster gets there with
+    /// <see cref="AllowPeersWithoutTls"/>.
     /// </summary>
     public PeerTlsOptions? PeerTls { get; init; }
 
     /// <summary>
-    /// Whether this node also connects to peers that have no <see cref="PeerTls"/>, over links that are not encrypted. Set it while you
-    /// turn TLS on or off with a rolling restart. It needs a <see cref="ClusterSecret"/>, which those peers have to know. Default false.
+    /// Whether this node also connects to peers that have no <see cref="PeerTls"/>, over links that its <see cref="ClusterSecret"/>
+    /// protects. Set it while you introduce or remove certificates with a rolling restart. It needs that secret. Default false.
     /// </summary>
     public bool AllowPeersWithoutTls { get; init; }
 
     /// <summary>
-    /// A long random shared secret that authenticates nodes to each other, so that a stranger cannot join. The secret is never sent, but
-    /// traffic is not encrypted; use <see cref="PeerTls"/> for that. With null, the default, no secret is required.
+    /// A random text of at least 16 characters that all nodes share, such as the output of <c>openssl rand -base64 32</c>. It keeps
+    /// strangers out, and encrypts the links between nodes with TLS. It is never sent or stored. A node that has peers needs it or
+    /// <see cref="PeerTls"/>. A placeholder is refused. Null by default.
     /// </summary>
     public string? ClusterSecret { get; init; }
 
     /// <summary>
     /// Up to eight further secrets with which this node accepts and dials peers, after <see cref="ClusterSecret"/>. Put the old secret
-    /// here while you rotate it with a rolling restart. Empty by default.
+    /// here while you rotate it with a rolling restart. One that is too weak for <see cref="ClusterSecret"/> admits nodes of version 0.6
+    /// until the upgrade is finished, and afterwards nobody without a certificate. Empty by default.
     /// </summary>
     public IReadOnlyList<string> AdditionalClusterSecrets { get; init; } = [];
 
     /// <summary>
-    /// Whether this node also accepts peers that do not know its <see cref="ClusterSecret"/>. Set it while you introduce the first secret
-    /// with a rolling restart; the secret keeps nobody out meanwhile. Default false.
+    /// Whether this node also accepts peers that have no <see cref="ClusterSecret"/>. Set it while you upgrade a cluster of version 0.6
+    /// that has none; the secret keeps nobody out meanwhile. In a new cluster, and once the upgrade is finished, it admits only peers with
+    /// a certificate of <see cref="PeerTls"/>. Default false.
     /// </summary>
     public bool AllowPeersWithoutSecret { get; init; }
 

@@ -56,6 +56,9 @@ internal static class FeatureLevels
     /// <summary>SSTables of format 3, with a partitioned index and the bounds of their timestamps. Snapshots carry them.</summary>
     public const int PartitionedTables = Release06;
 
+    /// <summary>No link between nodes is plain. Below this level, a node falls back to one for a peer of version 0.6.</summary>
+    public const int EncryptedLinks = Release07;
+
     /// <summary>The type macaddr8.</summary>
     public const int MacAddress8Type = Release06;
 

@@ -5,15 +5,17 @@ namespace ShardForge.Network;
 /// <summary>Challenge-response authentication between nodes: proves knowledge of the shared cluster secret without sending it.</summary>
 /// <remarks>
 /// <code>
-/// dialler                                    acceptor
-/// challenge: 32 random bytes d        ─→
-///                                     ←─     challenge: 32 random bytes a
-/// proof: HMAC-SHA-256(key, 1 | d | a) ─→
-///                                     ←─     proof: HMAC-SHA-256(key, 2 | d | a), or refused
-/// hello                               ─→     and so on: see HandshakeFormat
+/// dialler                                        acceptor
+/// challenge: 32 random bytes d            ─→
+///                                         ←─     challenge: 32 random bytes a
+/// proof: HMAC-SHA-256(key, 1 | d | a | b) ─→
+///                                         ←─     proof: HMAC-SHA-256(key, 2 | d | a | b), or refused
+/// hello                                   ─→     and so on: see HandshakeFormat
+///
+/// b: the channel binding of SecretTls; nothing with certificates, or on a plain link
 /// </code>
 /// The dialler proves first, so an unauthenticated client gets no material for offline guessing and learns no cluster ids. Both challenges
-/// are fresh, so a recorded proof cannot be replayed. Later frames are not authenticated; that needs TLS.
+/// are fresh, so a recorded proof cannot be replayed. TLS protects the later frames.
 /// <para>During a rotation a node has several secrets. As an acceptor, it answers with the one that the dialler has proved. As a dialler,
 /// it tries them in their order, each on a new connection. So its peer may have only one, and need not know about lists.</para>
 /// </remarks>
@@ -21,16 +23,21 @@ internal sealed class ClusterSecret(IEnumerable<string> secrets, bool isOptional
 {
     public const int TokenBytes = SHA256.HashSizeInBytes;
 
-    // PBKDF2 iterations, which slow offline guessing against a recorded exchange. The keys are derived once, when the node opens.
+    // PBKDF2 iterations, which slow offline guessing against a recorded exchange. The keys are derived once, for the first handshake.
     private const int IterationCount = 20_000;
 
-    private readonly byte[][] _keys = [.. secrets.Distinct(StringComparer.Ordinal).Select(static secret =>
-        Rfc2898DeriveBytes.Pbkdf2(secret, "ShardForge cluster secret"u8, IterationCount, HashAlgorithmName.SHA256, TokenBytes))];
+    private readonly (string Text, bool IsWeak)[] _secrets = [.. secrets.Distinct(StringComparer.Ordinal)
+        .Select(static secret => (Text: secret, IsWeak: SecretStrength.FindWeakness(secret) is not null))
+        .OrderBy(static secret => secret.IsWeak)];
 
-    public int Count => _keys.Length;
-
-    /// <summary>Whether peers with no secret, or a different one, are accepted too.</summary>
+    /// <summary>Whether peers with no secret are accepted too, except under <see cref="SecretTls"/>.</summary>
     public bool IsOptional => isOptional;
+
+    private byte[][] Keys => field ??= Array.ConvertAll(_secrets, static secret =>
+        Rfc2898DeriveBytes.Pbkdf2(secret.Text, "ShardForge cluster secret"u8, IterationCount, HashAlgorithmName.SHA256, TokenBytes));
+
+    /// <summary>The number of secrets that count on a connection. A weak one is only for nodes of 0.6, which have no binding.</summary>
+    public int Count(bool isBound) => _secrets.Count(secret => !(isBound && secret.IsWeak));
 
     /// <summary>
     /// Creates a challenge from the cryptographic generator, not the node's seeded one, because it must be unpredictable.
@@ -40,15 +47,16 @@ internal sealed class ClusterSecret(IEnumerable<string> secrets, bool isOptional
     /// <param name="secret">The index of a secret.</param>
     /// <param name="direction">The connection's direction as seen by the proving side.</param>
     /// <param name="challenges">The dialler's challenge followed by the acceptor's.</param>
-    public byte[] Prove(int secret, LinkDirection direction, byte[] challenges) =>
-        HMACSHA256.HashData(_keys[secret], (byte[])[direction == LinkDirection.Outgoing ? (byte)1 : (byte)2, .. challenges]);
+    /// <param name="binding">The connection's channel binding, if it has one.</param>
+    public byte[] Prove(int secret, LinkDirection direction, byte[] challenges, byte[]? binding) => HMACSHA256.HashData(
+        Keys[secret], (byte[])[direction == LinkDirection.Outgoing ? (byte)1 : (byte)2, .. challenges, .. binding ?? []]);
 
     /// <returns>The index of the secret with which the proof was made, or null if this node does not have it.</returns>
-    public int? FindProved(byte[] proof, LinkDirection direction, byte[] challenges)
+    public int? FindProved(byte[] proof, LinkDirection direction, byte[] challenges, byte[]? binding)
     {
-        for (int secret = 0; secret < Count; secret++)
+        for (int secret = 0; secret < Count(isBound: binding is not null); secret++)
         {
-            if (CryptographicOperations.FixedTimeEquals(proof, Prove(secret, direction, challenges)))
+            if (CryptographicOperations.FixedTimeEquals(proof, Prove(secret, direction, challenges, binding)))
                 return secret;
         }
 

@@ -80,9 +80,10 @@ internal static class Handshake
         byte[] own = ClusterSecret.CreateChallenge();
         byte[] challenges = [.. own, .. await ExchangeAsync(connection, local, HandshakeKind.Challenge, own, HandshakeKind.Challenge,
             cancellationToken).ConfigureAwait(false)];
-        byte[] proof = await ExchangeAsync(connection, local, HandshakeKind.Proof,
-            local.Secret!.Prove(secret, LinkDirection.Outgoing, challenges), HandshakeKind.Proof, cancellationToken).ConfigureAwait(false);
-        if (local.Secret.FindProved(proof, LinkDirection.Incoming, challenges) != secret)
+        byte[] sent = local.Secret!.Prove(secret, LinkDirection.Outgoing, challenges, connection.ChannelBinding);
+        byte[] proof = await ExchangeAsync(connection, local, HandshakeKind.Proof, sent, HandshakeKind.Proof, cancellationToken)
+            .ConfigureAwait(false);
+        if (local.Secret.FindProved(proof, LinkDirection.Incoming, challenges, connection.ChannelBinding) != secret)
             throw await DistrustAsync(connection, local, OtherSecret, cancellationToken).ConfigureAwait(false);
     }
 
@@ -93,16 +94,17 @@ internal static class Handshake
         HandshakeMessage first = await ReadUnprovenAsync(connection, local, HandshakeKind.None, cancellationToken).ConfigureAwait(false);
 
         // An administrator authenticates with a certificate instead.
-        if (first.Hello is { } hello && (local.Secret is null or { IsOptional: true } || hello.Purpose == HandshakePurpose.Admin))
+        bool needsProof = connection.ChannelBinding is not null || local.Secret is { IsOptional: false };
+        if (first.Hello is { } hello && (!needsProof || hello.Purpose == HandshakePurpose.Admin))
             return first;
         if (first.Hello is not null || local.Secret is not { } secret)
             throw await DistrustAsync(connection, local, NoSecret, cancellationToken).ConfigureAwait(false);
         byte[] own = ClusterSecret.CreateChallenge(), challenges = [.. first.Token!, .. own];
         byte[] proof = await ExchangeAsync(connection, local, HandshakeKind.Challenge, own, HandshakeKind.Proof, cancellationToken)
             .ConfigureAwait(false);
-        if (secret.FindProved(proof, LinkDirection.Outgoing, challenges) is not { } proved)
+        if (secret.FindProved(proof, LinkDirection.Outgoing, challenges, connection.ChannelBinding) is not { } proved)
             throw await DistrustAsync(connection, local, OtherSecret, cancellationToken).ConfigureAwait(false);
-        byte[] answer = secret.Prove(proved, LinkDirection.Incoming, challenges);
+        byte[] answer = secret.Prove(proved, LinkDirection.Incoming, challenges, connection.ChannelBinding);
         HandshakeFormat.WriteToken(connection.Output, local.Protocol, HandshakeKind.Proof, answer);
         await FlushAsync(connection, cancellationToken).ConfigureAwait(false);
         return await ReadAsync(connection, local, HandshakeKind.Hello, nodeId: null, cancellationToken).ConfigureAwait(false);

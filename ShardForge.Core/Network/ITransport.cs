@@ -56,6 +56,12 @@ internal interface ITransportConnection : IAsyncDisposable
     /// <summary>The remote address, if the transport knows it.</summary>
     EndPoint? Remote { get; }
 
+    /// <summary>Whether nobody else can read or change the bytes, because they are encrypted or go through a local pipe.</summary>
+    bool IsPrivate => false;
+
+    /// <summary>Under <see cref="SecretTls"/>, the SHA-256 of the acceptor's certificate. Otherwise it is null.</summary>
+    byte[]? ChannelBinding => null;
+
     /// <summary>Whether the peer's certificate allows it to act as a node. Always true without TLS.</summary>
     bool MayBeNode => true;
 
@@ -72,16 +78,13 @@ internal interface ITransportConnection : IAsyncDisposable
 /// <summary>Adds encryption (TLS) to a new connection before its first byte, within the handshake's timeout.</summary>
 internal interface IConnectionSecurity
 {
-    /// <summary>Whether peers without TLS are accepted and dialled too. Only the cluster secret authenticates them.</summary>
-    bool IsOptional => false;
-
     /// <summary>Wraps a connection and takes ownership of it.</summary>
     /// <param name="connection">The connection from the transport.</param>
     /// <param name="direction">Which side connected.</param>
     /// <param name="refuse">Tells the peer why it is refused, and returns the exception to throw.</param>
     /// <param name="cancellationToken">Cancelled when the handshake times out.</param>
     /// <exception cref="PeerRefusedException">One side does not trust the other.</exception>
-    /// <exception cref="PeerWithoutTlsException">The dialled peer has no TLS, which <see cref="IsOptional"/>.</exception>
+    /// <exception cref="PeerWithoutTlsException">The dialled peer has no certificates, and they are optional.</exception>
     ValueTask<ITransportConnection> SecureAsync(
         ITransportConnection connection, LinkDirection direction, ConnectionRefusal refuse, CancellationToken cancellationToken);
 }

@@ -19,8 +19,12 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
     /// <exception cref="IOException">The address is unreachable, or a step timed out.</exception>
     /// <exception cref="OperationCanceledException">The token was cancelled, or the network is stopping.</exception>
     public ValueTask<EstablishedConnection> DialAsync(
-        EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, CancellationToken cancellationToken) =>
-        ConnectAsync(endPoint, expectedNodeId, purpose, new Offer(IsPlain: false, options.Secret is null ? null : 0), cancellationToken);
+        EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, CancellationToken cancellationToken)
+    {
+        LinkProtection best = options.Security is not null ? LinkProtection.Certificates
+            : options.SecretTls is not null ? LinkProtection.Secret : LinkProtection.None;
+        return ConnectAsync(endPoint, expectedNodeId, purpose, new Offer(best, options.Secret is null ? null : 0), cancellationToken);
+    }
 
     private async ValueTask<EstablishedConnection> ConnectAsync(
         EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, Offer offer, CancellationToken cancellationToken)
@@ -32,10 +36,13 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         {
             connection = await options.Transport.ConnectAsync(endPoint, limit.Token).ConfigureAwait(false);
             time.CancelAfter(options.ConnectTimeout);
-            if (!offer.IsPlain)
-                connection = await SecureAsync(connection, LinkDirection.Outgoing, limit.Token).ConfigureAwait(false);
+            if (offer.Protection == LinkProtection.Secret && connection.IsPrivate)
+                offer = offer with { Protection = LinkProtection.None };
+            connection = await SecureAsync(connection, LinkDirection.Outgoing, offer.Protection, limit.Token).ConfigureAwait(false);
             HandshakeOutcome outcome = await ShakeHandsAsync(connection, expectedNodeId, purpose, offer.Secret, limit.Token)
                 .ConfigureAwait(false);
+            if (!connection.IsPrivate)
+                options.SecretTls?.ExpectOldPeers();
             HandshakeHello remote = WildcardAddress.Replace(outcome.Remote, endPoint, isDialled: true);
             return new EstablishedConnection(connection, outcome with { Remote = remote });
         }
@@ -57,14 +64,20 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
     }
 
     /// <summary>Returns what else to try with a peer whose settings are a step behind or ahead, or null if nothing is left.</summary>
-    private Offer? NextOffer(Offer offer, Exception error) => error switch
+    private Offer? NextOffer(Offer offer, Exception error)
     {
-        PeerWithoutTlsException => offer with { IsPlain = true },
-        PeerRefusedException { Code: RefusalCode.NotTrusted } when offer.Secret is { } tried =>
-            tried + 1 < options.Secret!.Count ? offer with { Secret = tried + 1 }
-            : options.Secret.IsOptional ? offer with { Secret = null } : null,
-        _ => null,
-    };
+        if (error is PeerWithoutTlsException)
+        {
+            return offer.Protection == LinkProtection.Certificates ? offer with { Protection = LinkProtection.Secret }
+                : options.SecretTls!.DialsPlain ? offer with { Protection = LinkProtection.None } : null;
+        }
+
+        if (error is not PeerRefusedException { Code: RefusalCode.NotTrusted } || offer.Secret is not { } tried)
+            return null;
+        bool isBound = offer.Protection == LinkProtection.Secret;
+        return tried + 1 < options.Secret!.Count(isBound) ? offer with { Secret = tried + 1 }
+            : options.Secret.IsOptional && !isBound ? offer with { Secret = null } : null;
+    }
 
     private async ValueTask<HandshakeOutcome> ShakeHandsAsync(
         ITransportConnection connection, string expectedNodeId, HandshakePurpose purpose, int? secret, CancellationToken cancellationToken)
@@ -99,7 +112,8 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         using CancellationTokenSource limit = CancellationTokenSource.CreateLinkedTokenSource(time.Token, stopping);
         try
         {
-            connection = await SecureAsync(connection, LinkDirection.Incoming, limit.Token).ConfigureAwait(false);
+            LinkProtection protection = await ChooseProtectionAsync(connection, limit.Token).ConfigureAwait(false);
+            connection = await SecureAsync(connection, LinkDirection.Incoming, protection, limit.Token).ConfigureAwait(false);
             HandshakeOutcome outcome = await Handshake.AcceptAsync(
                 connection, Side(options.LocalHello()), limit.Token).ConfigureAwait(false);
             HandshakeHello remote = WildcardAddress.Replace(outcome.Remote, connection.Remote, isDialled: false);
@@ -134,14 +148,37 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         await connection.DisposeAsync().ConfigureAwait(false);
     }
 
+    /// <summary>Returns the protection that an accepted connection asks for, or refuses it.</summary>
+    private async ValueTask<LinkProtection> ChooseProtectionAsync(ITransportConnection connection, CancellationToken cancellationToken)
+    {
+        if (options.SecretTls is not { } tls)
+            return options.Security is null ? LinkProtection.None : LinkProtection.Certificates;
+        LinkProtection asked = await SecretTls.PeekAsync(connection.Input, cancellationToken).ConfigureAwait(false);
+        string? refusal = asked switch
+        {
+            LinkProtection.Certificates when options.Security is null => "One of the two nodes has PeerTls, and the other has none.",
+            LinkProtection.None when connection.IsPrivate || tls.AcceptsPlain => null,
+
+            // A refusal could end the start of a node of 0.6, which this one may accept in a moment.
+            LinkProtection.None when tls.DialsPlain => throw new IOException("This node does not know yet whether it accepts plain links."),
+            LinkProtection.None => "This cluster accepts no plain link. Run version 0.7 or later, with the cluster's ClusterSecret.",
+            _ => null,
+        };
+        return refusal is null ? asked : throw await RefuseAsync(connection, refusal, cancellationToken).ConfigureAwait(false);
+    }
+
     private ValueTask<ITransportConnection> SecureAsync(
-        ITransportConnection connection, LinkDirection direction, CancellationToken cancellationToken) =>
-        options.Security?.SecureAsync(
-            connection,
-            direction,
-            (open, reason) => Handshake.RefuseAsync(
-                open, Side(options.LocalHello()), nodeId: null, RefusalCode.NotTrusted, reason, cancellationToken),
-            cancellationToken) ?? ValueTask.FromResult(connection);
+        ITransportConnection connection, LinkDirection direction, LinkProtection protection, CancellationToken cancellationToken) =>
+        protection switch
+        {
+            LinkProtection.Certificates => options.Security!.SecureAsync(
+                connection, direction, (open, reason) => RefuseAsync(open, reason, cancellationToken), cancellationToken),
+            LinkProtection.Secret => options.SecretTls!.SecureAsync(connection, direction, cancellationToken),
+            _ => ValueTask.FromResult(connection),
+        };
+
+    private ValueTask<PeerRefusedException> RefuseAsync(ITransportConnection open, string reason, CancellationToken cancellationToken) =>
+        Handshake.RefuseAsync(open, Side(options.LocalHello()), nodeId: null, RefusalCode.NotTrusted, reason, cancellationToken);
 
     private HandshakeSide Side(HandshakeHello hello) =>
         new(hello, options.Protocol, options.FrameBytesMax, NextNonce(hello), options.Policy) { Secret = options.Secret };
@@ -168,8 +205,8 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         _ => null,
     };
 
-    /// <summary>How one attempt to connect authenticates: whether it leaves out TLS, and the index of the secret that it proves.</summary>
-    private readonly record struct Offer(bool IsPlain, int? Secret);
+    /// <summary>How one attempt to connect authenticates: its kind of TLS, and the index of the secret that it proves.</summary>
+    private readonly record struct Offer(LinkProtection Protection, int? Secret);
 }
 
 /// <summary>A connection that has completed its handshake, with the negotiated parameters.</summary>

@@ -21,7 +21,11 @@ internal sealed record PeerNetworkOptions
     /// <summary>Whether this is a client node (<see cref="PeerRole.Client"/>).</summary>
     public bool IsClient { get; init; }
 
+    /// <summary>TLS with certificates, which is required unless there is <see cref="SecretTls"/> too.</summary>
     public IConnectionSecurity? Security { get; init; }
+
+    /// <summary>TLS for the peers without certificates. It needs a <see cref="Secret"/>.</summary>
+    public SecretTls? SecretTls { get; init; }
 
     public ClusterSecret? Secret { get; init; }
 

@@ -1,8 +1,5 @@
-using System.Buffers;
 using System.Collections.Concurrent;
 using System.Globalization;
-using System.IO.Pipelines;
-using System.Net;
 using System.Net.Security;
 using System.Security.Authentication;
 using System.Security.Cryptography;
@@ -18,8 +15,8 @@ namespace ShardForge.Network;
 /// An unauthenticated client costs one of <see cref="PeerNetworkOptions.HandshakesMax"/> slots for at most
 /// <see cref="PeerNetworkOptions.ConnectTimeout"/>, and the buffers of one TLS connection. The client learns this node's certificate and
 /// why its own is not trusted; TLS by itself would tell an operator only that the connection was closed.
-/// <para>While TLS is optional, the first bytes of the other side tell whether it speaks TLS. One that does and has a bad certificate is
-/// refused all the same, so that a mistake shows before TLS is required.</para>
+/// <para>While certificates are optional, a peer that has a bad one is refused all the same, so that a mistake shows before they are
+/// required.</para>
 /// <para>Thread-safe. The options' callbacks are called for each connection.</para>
 /// </remarks>
 internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider timeProvider) : IConnectionSecurity
@@ -29,15 +26,13 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
 
     private readonly ConcurrentDictionary<TlsConnection, Admission> _open = new();
 
+    /// <summary>Whether a dialled peer may turn out to have no certificates.</summary>
     public bool IsOptional { get; init; }
 
     public async ValueTask<ITransportConnection> SecureAsync(
         ITransportConnection connection, LinkDirection direction, ConnectionRefusal refuse, CancellationToken cancellationToken)
     {
-        if (IsOptional && direction == LinkDirection.Incoming
-            && !await BeginsWithTlsAsync(connection, cancellationToken).ConfigureAwait(false))
-            return connection;
-        PipeStream plain = new(connection);
+        ConnectionStream plain = new(connection);
         SslStream stream = new(plain, leaveInnerStreamOpen: false);
         try
         {
@@ -63,8 +58,9 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
                 await stream.AuthenticateAsClientAsync(ClientOptions(check), cancellationToken).ConfigureAwait(false);
             else
                 await stream.AuthenticateAsServerAsync(ServerOptions(check), cancellationToken).ConfigureAwait(false);
-            TlsConnection secured = new(connection, stream, _open)
+            TlsConnection secured = new(connection, stream)
             {
+                OnEnded = ended => _open.TryRemove(ended, out _),
                 MayBeNode = fault is null,
                 IsAdministrator = isAdministrator,
                 CertificateName = name,
@@ -74,7 +70,7 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
             _open[secured] = new Admission(shown, now);
             return secured;
         }
-        catch (AuthenticationException error) when (IsOptional && direction == LinkDirection.Outgoing && !plain.HasReadTls)
+        catch (AuthenticationException error) when (IsOptional && direction == LinkDirection.Outgoing && plain.HasReadPlain)
         {
             await stream.DisposeAsync().ConfigureAwait(false);
             throw new PeerWithoutTlsException(error);
@@ -122,19 +118,6 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
             }
         }
     }
-
-    // A TLS record begins with 16 03 01. The third byte of a handshake message is 0, because its length is below 65,536.
-    private static async ValueTask<bool> BeginsWithTlsAsync(ITransportConnection connection, CancellationToken cancellationToken)
-    {
-        const int StartBytes = 3;
-        ReadResult result = await connection.Input.ReadAtLeastAsync(StartBytes, cancellationToken).ConfigureAwait(false);
-        bool isTls = result.Buffer.Length >= StartBytes && IsTlsRecord(result.Buffer.Slice(0, StartBytes).ToArray());
-        connection.Input.AdvanceTo(result.Buffer.Start);
-        return isTls;
-    }
-
-    // The types 0x15 and 0x16 are an alert and a handshake.
-    private static bool IsTlsRecord(ReadOnlySpan<byte> start) => start is [0x15 or 0x16, 0x03, not 0, ..];
 
     private SslClientAuthenticationOptions ClientOptions(RemoteCertificateValidationCallback check)
     {
@@ -209,127 +192,4 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
 
     /// <summary>The certificate with which a connection was accepted, and when.</summary>
     private sealed record Admission(byte[] Certificate, DateTime At);
-
-    /// <summary>A connection whose bytes go through TLS.</summary>
-    private sealed class TlsConnection : ITransportConnection
-    {
-        private const int BufferBytes = 64 * 1024;
-
-        private readonly ITransportConnection _inner;
-        private readonly SslStream _stream;
-        private readonly ConcurrentDictionary<TlsConnection, Admission> _open;
-        private int _ended;
-
-        public TlsConnection(ITransportConnection inner, SslStream stream, ConcurrentDictionary<TlsConnection, Admission> open)
-        {
-            _open = open;
-            _inner = inner;
-            _stream = stream;
-            Input = PipeReader.Create(stream, new StreamPipeReaderOptions(bufferSize: BufferBytes, minimumReadSize: 4096, leaveOpen: true));
-            Output = PipeWriter.Create(stream, new StreamPipeWriterOptions(minimumBufferSize: BufferBytes, leaveOpen: true));
-        }
-
-        public PipeReader Input { get; }
-
-        public PipeWriter Output { get; }
-
-        public EndPoint? Local => _inner.Local;
-
-        public EndPoint? Remote => _inner.Remote;
-
-        public bool MayBeNode { get; init; }
-
-        public bool IsAdministrator { get; init; }
-
-        public string? CertificateName { get; init; }
-
-        public void Abort()
-        {
-            _open.TryRemove(this, out _);
-            Interlocked.Exchange(ref _ended, 1);
-            _inner.Abort();
-        }
-
-        public async ValueTask DisposeAsync()
-        {
-            _open.TryRemove(this, out _);
-            Exception? unsent = Interlocked.Exchange(ref _ended, 1) == 0 ? null : new IOException("The connection was aborted.");
-            await Input.CompleteAsync().ConfigureAwait(false);
-            try
-            {
-                await Output.CompleteAsync(unsent).ConfigureAwait(false);
-            }
-            catch (Exception error) when (error is IOException or ObjectDisposedException or InvalidOperationException)
-            {
-                // The peer has already closed the connection.
-            }
-
-            await _stream.DisposeAsync().ConfigureAwait(false);         // also disposes the inner connection
-        }
-    }
-
-    /// <summary>Adapts a connection's pipes to the stream that SslStream needs. Owns the connection.</summary>
-    private sealed class PipeStream(ITransportConnection connection) : Stream
-    {
-        private int _disposed;
-        private bool? _hasReadTls;
-
-        /// <summary>Whether the peer's first bytes were those of a TLS record.</summary>
-        public bool HasReadTls => _hasReadTls == true;
-
-        public override bool CanRead => true;
-
-        public override bool CanWrite => true;
-
-        public override bool CanSeek => false;
-
-        public override long Length => throw new NotSupportedException();
-
-        public override long Position { get => throw new NotSupportedException(); set => throw new NotSupportedException(); }
-
-        public override async ValueTask<int> ReadAsync(Memory<byte> buffer, CancellationToken cancellationToken = default)
-        {
-            ReadResult result = await connection.Input.ReadAsync(cancellationToken).ConfigureAwait(false);
-            if (result.IsCanceled)
-                throw new IOException("The connection was ended.");
-            int count = (int)Math.Min(buffer.Length, result.Buffer.Length);
-            result.Buffer.Slice(0, count).CopyTo(buffer.Span);
-            if (count > 0)
-                _hasReadTls ??= IsTlsRecord(buffer.Span[..count]);
-            connection.Input.AdvanceTo(result.Buffer.GetPosition(count));
-            return count;
-        }
-
-        public override async ValueTask WriteAsync(ReadOnlyMemory<byte> buffer, CancellationToken cancellationToken = default)
-        {
-            FlushResult result = await connection.Output.WriteAsync(buffer, cancellationToken).ConfigureAwait(false);
-            if (result.IsCanceled || result.IsCompleted)
-                throw new IOException("The other side closed the connection.");
-        }
-
-        public override Task<int> ReadAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
-            ReadAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
-
-        public override Task WriteAsync(byte[] buffer, int offset, int count, CancellationToken cancellationToken) =>
-            WriteAsync(buffer.AsMemory(offset, count), cancellationToken).AsTask();
-
-        public override Task FlushAsync(CancellationToken cancellationToken) => Task.CompletedTask;      // every write already flushes
-
-        public override void Flush() { }
-
-        public override int Read(byte[] buffer, int offset, int count) => throw new NotSupportedException("Peer links are asynchronous.");
-
-        public override void Write(byte[] buffer, int offset, int count) => throw new NotSupportedException("Peer links are asynchronous.");
-
-        public override long Seek(long offset, SeekOrigin origin) => throw new NotSupportedException();
-
-        public override void SetLength(long value) => throw new NotSupportedException();
-
-        public override async ValueTask DisposeAsync()
-        {
-            if (Interlocked.Exchange(ref _disposed, 1) == 0)
-                await connection.DisposeAsync().ConfigureAwait(false);
-            await base.DisposeAsync().ConfigureAwait(false);
-        }
-    }
 }

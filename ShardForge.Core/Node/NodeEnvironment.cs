@@ -29,6 +29,9 @@ internal sealed record NodeEnvironment
     /// <summary>The transport between nodes, or null for TCP.</summary>
     public ITransport? Transport { get; init; }
 
+    /// <summary>Whether a cluster secret turns TLS on. A transport that loses or repeats single frames has to see them.</summary>
+    public bool EncryptsLinks { get; init; } = true;
+
     /// <summary>The name by which the node looks for itself in its list of storage nodes, or null for the machine's.</summary>
     public string? HostName { get; init; }
 

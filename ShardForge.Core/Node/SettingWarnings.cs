@@ -27,15 +27,6 @@ internal static class SettingWarnings
 
         if (config.StorageNodes is { } nodes && SettingLists.WarnAboutBlanks(nodes) is { } blank)
             Warn(nameof(config.StorageNodes), blank);
-        DoubtSecret(nameof(config.ClusterSecret), config.ClusterSecret);
-        foreach (string secret in config.AdditionalClusterSecrets ?? [])
-            DoubtSecret(nameof(config.AdditionalClusterSecrets), secret);
-
-        void DoubtSecret(string setting, string? secret)
-        {
-            if (secret is ['<', .., '>'] or ['$', '{' or '(', .., '}' or ')'])
-                Warn(setting, "It looks like a placeholder, which anybody can guess. Set a long random text.");
-        }
 
         void Warn(string setting, string warning) =>
             GuardedLoggers.Of(config.LoggerFactory).CreateLogger("ShardForge.Node").LogDoubtfulSetting(config.NodeId, setting, warning);

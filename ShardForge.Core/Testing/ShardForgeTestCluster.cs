@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Net;
+using System.Security.Cryptography;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
 using ShardForge.Network;
@@ -37,6 +38,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     private volatile TestNode[] _nodes;     // copy-on-write: adding a node replaces the array
     private readonly NetworkFaults _faults;
     private readonly ITransport _transport;
+    private readonly string _secret = RandomNumberGenerator.GetHexString(64);
     private readonly string? _folder;
     private readonly PrivateSocketDirectory _sockets;
     private int _disposed;
@@ -342,6 +344,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             NodeId = NameOf(index),
             DataDirectory = Path.Combine(home, NameOf(index)),
             ListenEndPoint = isClient ? null : address,
+            ClusterSecret = _secret,
             Members = members,
             Join = isClient ? [] : join,
             StorageNodes = isClient ? string.Join(',', join.Select(static (seed, i) => $"seed-{i}={seed}")) : null,
@@ -476,6 +479,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 {
                     FileSystem = files,
                     Transport = new PausableTransport(new FaultyTransport(owner._transport, owner._faults, index), Pause),
+                    EncryptsLinks = false,
                     Timers = Pause,
                     // Each run of each node gets its own seed, so that ids never repeat.
                     Seed = unchecked((((owner.Seed * 31) + index) * 1_000_003) + ++_run),

@@ -52,6 +52,8 @@ internal sealed class PipeConnection(PipeStream pipe) : ITransportConnection
 
     public EndPoint? Remote => null;
 
+    public bool IsPrivate => true;
+
     public void Abort()
     {
         try

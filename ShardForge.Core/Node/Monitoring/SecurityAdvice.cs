@@ -8,13 +8,6 @@ internal static class SecurityAdvice
     public static IEnumerable<string> For(ShardForgeConfig config)
     {
         string node = config.NodeId;
-        if (config is { PeerTls: null, ListenEndPoint: { } peers } && !IPAddress.IsLoopback(peers.Address))
-        {
-            string risk = config.ClusterSecret is null ? "anybody who reaches it can join the cluster" : "its links are not encrypted";
-            yield return $"Set PeerTls on node {node}: its peer port {peers} is open beyond loopback, and {risk}. "
-                + "`shardforge certificates` makes the files.";
-        }
-
         if (config.Postgres is { RequireTls: false, EndPoint: { } clients } && !IPAddress.IsLoopback(clients.Address))
         {
             yield return $"Set Postgres:RequireTls on node {node}: its PostgreSQL port {clients} is open beyond loopback, and accepts "
@@ -22,9 +15,9 @@ internal static class SecurityAdvice
         }
 
         if (config is { PeerTls: not null, AllowPeersWithoutTls: true })
-            yield return $"Remove AllowPeersWithoutTls from node {node} once all nodes have PeerTls. It accepts links without encryption.";
+            yield return $"Remove AllowPeersWithoutTls from node {node} once all nodes have PeerTls. It accepts the secret alone.";
         if (config is { ClusterSecret: not null, AllowPeersWithoutSecret: true })
-            yield return $"Remove AllowPeersWithoutSecret from node {node} once all nodes have the secret. It does not ask for one.";
+            yield return $"Remove AllowPeersWithoutSecret from node {node} once all nodes have the secret.";
         if (config.AdditionalClusterSecrets.Count > 0)
             yield return $"Remove AdditionalClusterSecrets from node {node} once all nodes have the new secret. It accepts the old one.";
     }
