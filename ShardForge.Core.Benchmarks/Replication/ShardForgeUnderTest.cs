@@ -1,5 +1,6 @@
 using System.Net;
 using System.Net.Sockets;
+using ShardForge.Benchmarks.Sql.Servers;
 using ShardForge.Common;
 using ShardForge.Node;
 using ShardForge.Testing;
@@ -41,6 +42,7 @@ internal sealed class ShardForgeUnderTest(int shardCount, int nodeCount = ShardF
                 NodeId = $"n{i + 1}",
                 DataDirectory = Path.Combine(_folder, $"n{i + 1}"),
                 ListenEndPoint = (IPEndPoint)members[$"n{i + 1}"],
+                ClusterSecret = NodeProcesses.Secret,
                 Members = members,
                 ShardCount = shardCount,
                 ReplicationFactor = nodeCount,

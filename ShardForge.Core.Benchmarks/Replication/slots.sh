@@ -6,6 +6,8 @@ set -euo pipefail
 port=${PORT:-24100} transactions=${TRANSACTIONS:-20000} seconds=${SECONDS_EACH:-10} rows=${ROWS:-1000000}
 export PATH="${POSTGRES:?}:$PATH" PGHOST=127.0.0.1 PGDATABASE=postgres PGUSER=shardforge
 folder=$(mktemp -d) nodes=() storage="n0=127.0.0.1:$((port + 4)),n1=127.0.0.1:$((port + 5)),n2=127.0.0.1:$((port + 6))"
+ShardForge__ClusterSecret=$(openssl rand -base64 32)
+export ShardForge__ClusterSecret
 cd "$folder"
 
 as_postgres() { if [ "$(id -u)" -eq 0 ]; then runuser -u postgres -- "$@"; else "$@"; fi; }

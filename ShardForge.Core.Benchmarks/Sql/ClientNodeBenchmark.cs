@@ -109,7 +109,7 @@ internal static class ClientNodeBenchmark
     }
 
     private static Task<ShardForgeCluster> OpenClientAsync(NodeProcesses cluster) =>
-        ShardForgeCluster.OpenAsync(new() { Durable = false, NodeId = "web", StorageNodes = cluster.StorageNodes });
+        ShardForgeCluster.OpenAsync(new() { NodeId = "web", StorageNodes = cluster.StorageNodes, ClusterSecret = NodeProcesses.Secret });
 
     private static string MemoryOf(Process process)
     {

@@ -60,20 +60,22 @@ public sealed class RemoteAdminTests
     }
 
     [Test]
-    public async Task Without_TLS_the_peer_port_allows_no_administration()
+    public async Task Without_certificates_the_peer_port_allows_no_administration()
     {
         using X509Certificate2 authority = TestCertificates.Authority("a"), administrator = TestCertificates.SignedBy(authority, "admin");
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new() { Durable = false, ListenEndPoint = s_anyPort });
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
+            new() { Durable = false, ListenEndPoint = s_anyPort, ClusterSecret = TestPorts.Secret });
         PeerTlsOptions tls = new() { Certificate = () => administrator, TrustedRoots = () => [authority] };
         Assert.That(async () => await AdminConnection.OpenAsync(db.ListenEndPoint!, tls), Throws.InstanceOf<ShardForgeException>());
 
-        PeerDialer plain = new(new PeerNetworkOptions
+        PeerDialer anonymous = new(new PeerNetworkOptions
         {
             Transport = new TcpTransport(),
             LocalHello = static () => new HandshakeHello { ClusterName = "shardforge", NodeId = "n9" },
+            SecretTls = new(static () => false),
             Policy = new Everybody(),
         }, CancellationToken.None);
-        Assert.That(async () => await plain.DialAsync(db.ListenEndPoint!, "", HandshakePurpose.Admin, CancellationToken.None),
+        Assert.That(async () => await anonymous.DialAsync(db.ListenEndPoint!, "", HandshakePurpose.Admin, CancellationToken.None),
             Throws.InstanceOf<PeerRefusedException>().With.Message.Contain("AdminCertificates"));
     }
 

@@ -77,6 +77,7 @@ public sealed partial class ManualExampleTests
             NodeId = member.Key,
             DataDirectory = Path.Combine(root, member.Key == "n1" ? Folder : member.Key),
             ListenEndPoint = (IPEndPoint)member.Value,
+            ClusterSecret = TestPorts.Secret,
             Members = members,
             ShardCount = 3,
             LoggerFactory = NullLoggerFactory.Instance,

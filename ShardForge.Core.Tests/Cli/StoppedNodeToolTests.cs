@@ -60,6 +60,7 @@ public sealed class StoppedNodeToolTests
             NodeId = member.Key,
             DataDirectory = Path.Combine(root, member.Key),
             ListenEndPoint = (IPEndPoint)member.Value,
+            ClusterSecret = TestPorts.Secret,
             Members = members,
             ShardCount = 2,
             PartitionRule = PartitionRule.UpTo((byte)'/'),

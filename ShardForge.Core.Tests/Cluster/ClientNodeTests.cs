@@ -22,13 +22,13 @@ public sealed class ClientNodeTests
         using TempFolder folder = new();
         using CancellationTokenSource limit = new(SqlCalls.Limit);
         await using ShardForgeCluster storage = await ShardForgeCluster.OpenAsync(
-            new() { Durable = false, ListenEndPoint = new(IPAddress.Loopback, 0), ClusterSecret = "right", ShardCount = 1 });
+            new() { Durable = false, ListenEndPoint = new(IPAddress.Loopback, 0), ClusterSecret = TestPorts.Secret, ShardCount = 1 });
         ShardForgeConfig config = new()
         {
             NodeId = "web",
             StorageNodes = $"node-1={storage.ListenEndPoint}",
             DataDirectory = Path.Combine(folder, "unused"),
-            ClusterSecret = "right",
+            ClusterSecret = TestPorts.Secret,
         };
         await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(config, limit.Token);
         await using ShardForgeCluster second = await ShardForgeCluster.OpenAsync(config, limit.Token);
@@ -41,7 +41,7 @@ public sealed class ClientNodeTests
         Assert.That(storage.GetStatus().ClientNodes.Select(static node => node.NodeId), Is.EquivalentTo([first.NodeId, second.NodeId]));
         Assert.That(first.GetStatus() is { IsReady: true, Health: ClusterHealth.Healthy, Nodes.Count: 1 });
         Assert.That(await RefusalAsync(config with { ClusterName = "other" }), Is.EqualTo("ClusterName"));
-        Assert.That(await RefusalAsync(config with { ClusterSecret = "wrong" }), Is.EqualTo("ClusterSecret"));
+        Assert.That(await RefusalAsync(config with { ClusterSecret = "the secret of another one" }), Is.EqualTo("ClusterSecret"));
 
         async Task<string> RefusalAsync(ShardForgeConfig wrong) =>
             (await Assert.ThrowsAsync<ConfigurationException>(() => ShardForgeCluster.OpenAsync(wrong, limit.Token)))!.Setting;

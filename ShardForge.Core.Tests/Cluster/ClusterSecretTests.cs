@@ -2,12 +2,13 @@ using System.Net;
 using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Configuration;
 using ShardForge.Hosting;
+using ShardForge.Metadata;
 using ShardForge.Node.Monitoring;
 using ShardForge.Tests.Network;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>A shared secret keeps unknown nodes out of a cluster without TLS, and a running cluster can adopt one.</summary>
+/// <summary>A shared secret keeps unknown nodes out, and a cluster with plain links gets TLS in a rolling upgrade.</summary>
 public sealed class ClusterSecretTests
 {
     private const string Secret = "the secret of the cluster";
@@ -15,26 +16,24 @@ public sealed class ClusterSecretTests
     private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(1);
 
     [Category("Slow")]
-    [TestCase(Secret, null)]
-    [TestCase(Secret, "another one")]
-    [TestCase(null, Secret)]
-    public async Task Node_joins_only_with_the_cluster_secret(string? ofCluster, string? ofStranger)
+    [Test]
+    public async Task Node_joins_a_new_cluster_only_with_its_secret([Values] bool allowsPeersWithout)
     {
         using CancellationTokenSource limit = new(s_patience);
         IPEndPoint[] addresses = TestPorts.Addresses(3);
+        ShardForgeConfig common = new() { Durable = false, ShardCount = 1, AllowPeersWithoutSecret = allowsPeersWithout };
         await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(
-            new() { Durable = false, ListenEndPoint = addresses[0], ShardCount = 1, ClusterSecret = ofCluster }, limit.Token);
+            common with { ListenEndPoint = addresses[0], ClusterSecret = Secret }, limit.Token);
         await first.PutAsync("key", "value");
 
-        ConfigurationException refusal = (await Assert.ThrowsAsync<ConfigurationException>(() => JoinAsync(1, ofStranger)))!;
+        ConfigurationException refusal = (await Assert.ThrowsAsync<ConfigurationException>(() => JoinAsync(1, "that of another cluster")))!;
 
         Assert.That(refusal.Message, Does.Contain("ClusterSecret").And.Not.Contain(Secret));
-        Assert.That(await JoinAsync(2, ofCluster), Is.EqualTo("value"));
+        Assert.That(await JoinAsync(2, Secret), Is.EqualTo("value"));
 
-        async Task<string?> JoinAsync(int index, string? secret)
+        async Task<string?> JoinAsync(int index, string secret)
         {
-            ShardForgeConfig config =
-                new() { Durable = false, NodeId = $"new-{index}", ListenEndPoint = addresses[index], Join = [addresses[0]] };
+            ShardForgeConfig config = common with { NodeId = $"new-{index}", ListenEndPoint = addresses[index], Join = [addresses[0]] };
             await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config with { ClusterSecret = secret }, limit.Token);
             return TestData.Text(await node.GetAsync("key"u8.ToArray()));
         }
@@ -42,47 +41,87 @@ public sealed class ClusterSecretTests
 
     [Category("Slow")]
     [Test]
-    public async Task Running_cluster_adopts_a_secret_in_a_rolling_restart()
+    public async Task Plain_links_last_until_the_upgrade_is_finished()
     {
         using CancellationTokenSource limit = new(s_patience * 3);
         using TempFolder folder = new();
         IPEndPoint[] addresses = TestPorts.Addresses(3);
-        ShardForgeCluster[] nodes = await Task.WhenAll(Enumerable.Range(0, 3).Select(index => OpenAsync(index, null, allows: false)));
+        ShardForgeCluster[] nodes = await Task.WhenAll(Enumerable.Range(0, 3).Select(index => OpenAsync(index, isOld: true)));
         try
         {
-            foreach (bool allows in (bool[])[true, false])
+            for (int index = 0; index < nodes.Length; index++)
             {
-                for (int index = 0; index < nodes.Length; index++)
-                {
-                    await nodes[index].DisposeAsync();
+                await nodes[index].DisposeAsync();
 
-                    // With one node down, a write succeeds only if the other two can communicate under their current settings.
-                    await TestData.UntilServedAsync(() => nodes[(index + 1) % 3].PutAsync("key", $"{allows} {index}").AsTask());
-                    nodes[index] = await OpenAsync(index, Secret, allows);
-                }
+                // With one node down, a write succeeds only if the other two can communicate.
+                await TestData.UntilServedAsync(() => nodes[(index + 1) % 3].PutAsync("key", $"{index}").AsTask());
+                nodes[index] = await OpenAsync(index, isOld: false);
             }
 
-            await nodes[0].DisposeAsync();
-            Assert.That(() => OpenAsync(0, null, allows: false),
-                Throws.InstanceOf<ConfigurationException>().With.Message.Contain("ClusterSecret"));
-            Assert.That(limit.IsCancellationRequested, Is.False, "the node says so by itself, not when its caller gives up");
+            await using ShardForgeCluster client = await OpenAsync(3, isOld: true);
+            await nodes[0].Admin.FinishUpgradeAsync(cancellationToken: limit.Token);
+
+            await TestData.UntilAsync(() => !client.Node.Network.ConnectedNodes.Any(), "the end of the plain links");
+            await Assert.ThatAsync(
+                () => OpenAsync(4, isOld: true), Throws.InstanceOf<ConfigurationException>().With.Message.Contain("no plain link"));
         }
         finally
         {
             await Task.WhenAll(nodes.Select(static node => node.DisposeAsync().AsTask()));
         }
 
-        Task<ShardForgeCluster> OpenAsync(int index, string? secret, bool allows) => ShardForgeCluster.OpenAsync(new ShardForgeConfig
+        async Task<ShardForgeCluster> OpenAsync(int index, bool isOld)
         {
-            NodeId = $"n{index}",
-            DataDirectory = Path.Combine(folder, $"n{index}"),
-            ListenEndPoint = addresses[index],
-            Members = addresses.Index().ToDictionary(static each => $"n{each.Index}", static each => (EndPoint)each.Item),
-            ShardCount = 1,
-            ClusterSecret = secret,
-            AllowPeersWithoutSecret = allows,
-        }, limit.Token);
+            ShardForgeCluster node = await ShardForgeCluster.OpenWithoutWaitAsync(new()
+            {
+                NodeId = $"n{index}",
+                DataDirectory = Path.Combine(folder, $"n{index}"),
+                StorageNodes = string.Join(',', addresses.Select(static (address, at) => $"n{at}={address}")),
+                ShardCount = 1,
+                ClusterSecret = Secret,
+                InitialFeatureLevel = FeatureLevels.EncryptedLinks - 1,
+            }, new() { EncryptsLinks = !isOld }, limit.Token);
+            try
+            {
+                await node.WaitUntilReadyAsync(limit.Token);
+                return node;
+            }
+            catch
+            {
+                await node.DisposeAsync();
+                throw;
+            }
+        }
     }
+
+    [Test]
+    public void Peers_need_a_secret([Values("ListenEndPoint", "StorageNodes")] string setting, [Values] bool allowsPeersWithout)
+    {
+        using TempFolder folder = new();
+        string directory = Path.Combine(folder, "data");
+        ShardForgeConfig config = new ConfigurationBuilder().AddCommandLine([$"--ShardForge:{setting}=127.0.0.1:7400"]).Build()
+            .GetShardForgeConfig() with { DataDirectory = directory, AllowPeersWithoutSecret = allowsPeersWithout };
+
+        Assert.That(() => ShardForgeCluster.Open(config),
+            Throws.InstanceOf<ConfigurationException>().With.Message.StartWith($"ClusterSecret is not set, and {setting} needs it"));
+        Assert.That(directory, Does.Not.Exist);
+    }
+
+    [TestCase(" \n", "is empty")]
+    [TestCase("fifteen letters\n", "fewer than 16")]
+    [TestCase("00000000000000000000", "repeats")]
+    [TestCase("<a long random text>", "placeholder")]
+    [TestCase("<the same on all nodes>\n", "placeholder")]
+    [TestCase("${SHOP_CLUSTER_SECRET}", "placeholder")]
+    [TestCase("$SHOP_CLUSTER_SECRET", "placeholder")]
+    [TestCase("%SHOP_CLUSTER_SECRET%", "placeholder")]
+    [TestCase("$(openssl rand -base64 32)", "placeholder")]
+    [TestCase("{{ .Values.clusterSecret }}", "placeholder")]
+    [TestCase("#{ShopClusterSecret}#", "placeholder")]
+    [TestCase("change-me-in-production", "placeholder")]
+    public void A_weak_secret_is_refused_without_being_shown(string secret, string reason) =>
+        Assert.That(() => ShardForgeCluster.Open(new() { Durable = false, ClusterSecret = secret }),
+            Throws.InstanceOf<ConfigurationException>().With.Message.Contain(reason).And.Message.Not.Contain(secret));
 
     [Test]
     public void Secret_comes_from_settings_is_not_printed_and_cannot_be_blank()
@@ -136,6 +175,6 @@ public sealed class ClusterSecretTests
         };
 
         Assert.That(SecurityAdvice.For(config).Select(static advice => advice.Split(' ')[1]),
-            Is.EqualTo(hasTls || address == "127.0.0.1" ? [] : (string[])["PeerTls", "Postgres:RequireTls"]));
+            Is.EqualTo(hasTls || address == "127.0.0.1" ? [] : (string[])["Postgres:RequireTls"]));
     }
 }

@@ -114,6 +114,7 @@ public sealed class FormationTests
             ClusterName = configs[0].ClusterName,
             DataDirectory = Path.Combine(folder, "second"),
             ListenEndPoint = new(IPAddress.Loopback, TestPorts.Free(1)[0]),
+            ClusterSecret = TestPorts.Secret,
             Join = [configs[0].Members["n1"]],
         });
 
@@ -236,6 +237,7 @@ public sealed class FormationTests
         await nodes.WaitUntilReadyAsync();
         IPEndPoint own = new(IPAddress.Loopback, TestPorts.Free(1)[0]);
         ShardForgeConfig stranger = new() { NodeId = "n9", ClusterName = "other", DataDirectory = Path.Combine(folder, "n9"), ListenEndPoint = own };
+        stranger = stranger with { ClusterSecret = TestPorts.Secret };
         stranger = join
             ? stranger with { Join = [configs[0].Members["n1"]] }
             : stranger with { Members = new Dictionary<string, EndPoint> { ["n1"] = configs[0].Members["n1"], ["n9"] = own } };
@@ -263,6 +265,7 @@ public sealed class FormationTests
             ClusterName = configs[0].ClusterName,
             DataDirectory = Path.Combine(folder, "n4"),
             ListenEndPoint = new(IPAddress.Loopback, TestPorts.Free(1)[0]),
+            ClusterSecret = TestPorts.Secret,
             Join = [configs[1].Members["n2"]],
         });
         await joined.WaitUntilReadyAsync().WaitAsync(s_limit);
@@ -397,6 +400,7 @@ public sealed class FormationTests
             i => $"n{i + 1}", i => (EndPoint)new IPEndPoint(IPAddress.Loopback, ports[i]));
         return [.. Enumerable.Range(0, count).Select(i => new ShardForgeConfig
         {
+            ClusterSecret = TestPorts.Secret,
             ClusterName = "formation", NodeId = $"n{i + 1}", DataDirectory = Path.Combine(folder, $"n{i + 1}"), ShardCount = 3,
             ListenEndPoint = (IPEndPoint)members[$"n{i + 1}"], Members = members, OperationTimeout = operationTimeout
                 ?? TimeSpan.FromSeconds(15),

@@ -88,7 +88,7 @@ public sealed class KillBeforePowerCutTests
     public async Task A_removed_directory_is_emptied_although_the_process_that_marked_it_was_killed_and_then_the_power_fails()
     {
         ShardForgeConfig config = new() { DataDirectory = "/data", LogDirectory = "/log", ShardDirectories = ["/shards"], ShardCount = 1 };
-        ShardForgeConfig listed = config with { StorageNodes = "localhost:7400" };
+        ShardForgeConfig listed = config with { StorageNodes = "localhost:7400", ClusterSecret = TestPorts.Secret };
         for (int seed = 1; seed <= 4; seed++)
         {
             FaultyFileSystem files = new();

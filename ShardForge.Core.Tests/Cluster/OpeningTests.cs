@@ -55,6 +55,7 @@ public sealed class OpeningTests
             Durable = false,
             NodeId = "a",
             ListenEndPoint = s_one,
+            ClusterSecret = TestPorts.Secret,
             ReplicationFactor = 3,
             Members = new Dictionary<string, EndPoint> { ["a"] = s_one, ["b"] = s_two },
         });
@@ -146,7 +147,8 @@ public sealed class OpeningTests
         using Socket other = new(SocketType.Stream, ProtocolType.Tcp);
         other.Bind(new IPEndPoint(IPAddress.Loopback, 0));
         other.Listen();
-        ShardForgeConfig config = new() { DataDirectory = folder, ListenEndPoint = (IPEndPoint)other.LocalEndPoint! };
+        ShardForgeConfig config =
+            new() { DataDirectory = folder, ListenEndPoint = (IPEndPoint)other.LocalEndPoint!, ClusterSecret = TestPorts.Secret };
 
         ConfigurationException? error = Assert.Throws<ConfigurationException>(() => ShardForgeCluster.Open(config));
 

@@ -9,13 +9,13 @@ namespace ShardForge.Tests.Cluster;
 [Category("Slow")]
 public sealed class PeerRotationTests
 {
-    private const string Old = "the leaked secret", New = "the new secret";
+    private const string Old = "the leaked secret", New = "the new secret of the cluster", Guess = "a stranger's guess";
 
     [Test]
     public async Task The_secret_is_rotated_and_no_stranger_is_admitted_meanwhile()
     {
         await using Writers cluster = await Writers.StartAsync(static config => config with { ClusterSecret = Old });
-        ShardForgeConfig[] strangers = [new(), new() { ClusterSecret = "a guess", AllowPeersWithoutSecret = true }];
+        ShardForgeConfig[] strangers = [new(), new() { ClusterSecret = Guess, AllowPeersWithoutSecret = true }];
 
         await cluster.RollAsync(static config => config with { ClusterSecret = New, AdditionalClusterSecrets = [Old] }, strangers);
         Assert.That((await cluster[0].Admin.GetStatusAsync()).Recommendations,
@@ -37,8 +37,8 @@ public sealed class PeerRotationTests
         await using Writers cluster = await Writers.StartAsync(static config => config with { ClusterSecret = Old });
         ShardForgeConfig[] strangers =
         [
-            new(), new() { ClusterSecret = "a guess" },
-            new() { ClusterSecret = "a guess", AllowPeersWithoutTls = true, PeerTls = Files(foreign, "n0", own) },
+            new(), new() { ClusterSecret = Guess },
+            new() { ClusterSecret = Guess, AllowPeersWithoutTls = true, PeerTls = Files(foreign, "n0", own) },
             new() { PeerTls = Files(own, "n0", own) },
         ];
 

@@ -57,7 +57,12 @@ public sealed class SharedDirectoryTests
         using TempFolder folder = new();
         using CancellationTokenSource limit = new(SqlCalls.Limit);
         IPEndPoint any = new(IPAddress.Loopback, 0);
-        ShardForgeConfig config = Sharing(folder) with { ListenEndPoint = any, Postgres = new() { EndPoint = any, TrustLocal = true } };
+        ShardForgeConfig config = Sharing(folder) with
+        {
+            ListenEndPoint = any,
+            ClusterSecret = TestPorts.Secret,
+            Postgres = new() { EndPoint = any, TrustLocal = true },
+        };
         await using ShardForgeCluster old = await OpenAsync(config);
         (IPEndPoint peers, IPEndPoint sql) = ((IPEndPoint)old.ListenEndPoint!, (IPEndPoint)old.PostgresEndPoint!);
         await using ShardForgeCluster next =
@@ -147,7 +152,7 @@ public sealed class SharedDirectoryTests
         {
             NodeId = name,
             ListenEndPoint = new(IPAddress.Loopback, 0),
-            ClusterSecret = "secret",
+            ClusterSecret = TestPorts.Secret,
             PeerTls = new()
             {
                 Certificate = () => certificate,

@@ -38,7 +38,7 @@ public sealed class UnadmittedNodeTests
     }
 
     private static Task<ShardForgeCluster> OpenAsync(TimeSpan timeout) => ShardForgeCluster.OpenWithoutWaitAsync(
-        new ShardForgeConfig { Durable = false, StorageNodes = "a=127.0.0.1:7400", NodeId = "worker", OperationTimeout = timeout },
+        new() { StorageNodes = "a=127.0.0.1:7400", ClusterSecret = TestPorts.Secret, NodeId = "worker", OperationTimeout = timeout },
         new NodeEnvironment { Transport = new NoNetwork(), HostName = "laptop" }, CancellationToken.None);
 
     private sealed class NoNetwork : ITransport

@@ -110,6 +110,7 @@ public sealed class WaitingTests
             Durable = false,
             NodeId = "a",
             ListenEndPoint = addresses[0],
+            ClusterSecret = TestPorts.Secret,
             Members = addresses.Select(static (address, i) => (Id: $"{(char)('a' + i)}", address)).ToDictionary(
                 static member => member.Id, static member => (EndPoint)member.address),
         };

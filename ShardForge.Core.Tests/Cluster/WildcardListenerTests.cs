@@ -82,6 +82,7 @@ public sealed class WildcardListenerTests
         DataDirectory = Path.Combine(folder, $"n{number}"),
         ShardCount = 2,
         ListenEndPoint = new(listening, port),
+        ClusterSecret = TestPorts.Secret,
     };
 
     private static Task UntilWellAsync(params ShardForgeCluster[] nodes) => UntilAsync(

@@ -94,6 +94,7 @@ public sealed class PlatformTests
             Durable = false,
             NodeId = $"n{port}",
             ListenEndPoint = new IPEndPoint(IPAddress.Loopback, port),
+            ClusterSecret = TestPorts.Secret,
             Members = members,
             ShardCount = 1,
             OperationTimeout = s_patience,

@@ -24,6 +24,7 @@ public sealed class LivenessTests
                 Durable = false,
                 NodeId = "n1",
                 ListenEndPoint = (IPEndPoint)members["n1"],
+                ClusterSecret = TestPorts.Secret,
                 Members = members,
             },
             new ShardForgeHostingOptions { WaitUntilReady = false });

@@ -159,15 +159,6 @@ public sealed class TypedSettingTests
     }
 
     [Test]
-    public void The_placeholder_of_a_secret_is_named_but_not_shown([Values("<a long random text>", "${SHOP_SECRET}")] string secret)
-    {
-        using TestLog log = new();
-        Assert.Throws<ConfigurationException>(
-            () => ShardForgeCluster.Open(new() { Durable = false, ClusterSecret = secret, ShardCount = 0, LoggerFactory = log }));
-        Assert.That(log.With("ClusterSecret"), Has.One.Contains("placeholder").And.None.Contains(secret));
-    }
-
-    [Test]
     public async Task Flags_take_units()
     {
         using TempFolder folder = new();

@@ -78,7 +78,9 @@ internal sealed class SecretTls(Func<bool?> isUpgrading)
             X509Certificate shown = stream.RemoteCertificate ?? throw new AuthenticationException("No certificate was shown.");
 
             // A node of 0.6 that has PeerTls and AllowPeersWithoutTls answers with its own certificate, but takes a plain link.
-            return shown.Subject != Subject && DialsPlain ? throw new PeerWithoutTlsException(inner: null) : Bind(connection, stream, shown);
+            if (shown.Subject != Subject && DialsPlain)
+                throw new PeerWithoutTlsException(inner: null);
+            return Bind(connection, stream, shown);
         }
         catch (Exception error)
         {

@@ -6,7 +6,7 @@ namespace ShardForge;
 /// <remarks>
 /// <para>A peer is authenticated if its certificate chains to one of <see cref="TrustedRoots"/>, or is pinned by
 /// <see cref="PinnedThumbprints"/>, and is valid now. The subject name is not checked: whoever holds such a certificate can be any node, so
-/// use an authority that signs for this cluster only. A node without TLS cannot connect to a node with it, unless that one has
+/// use an authority that signs for this cluster only. A node without them cannot connect to a node with them, unless that one has
 /// <c>AllowPeersWithoutTls</c>.</para>
 /// <para>The functions are called for each new connection, from any thread, so a certificate can be rotated without a restart by returning
 /// the new one. Open connections stay, unless the peer's certificate loses its authority or its pin. Do not dispose returned certificates

@@ -3,6 +3,7 @@ using System.Globalization;
 using System.Reflection;
 using System.Runtime.Loader;
 using Microsoft.Extensions.Configuration;
+using ShardForge.Benchmarks.Sql.Servers;
 using ShardForge.Hosting;
 
 namespace ShardForge.Benchmarks.Replication.CatchUp;
@@ -52,7 +53,7 @@ internal sealed class CatchUpNode(int number, string folder, int[] ports, long m
         start.RedirectStandardInput = start.RedirectStandardOutput = true;
         (string Name, string Value)[] settings =
         [
-            ("NodeId", Name), ("DataDirectory", Path.Combine(folder, Name)), ("ShardCount", "1"),
+            ("NodeId", Name), ("DataDirectory", Path.Combine(folder, Name)), ("ShardCount", "1"), ("ClusterSecret", NodeProcesses.Secret),
             ("StorageNodes", string.Join(',', ports[3..].Select(static (port, i) => $"n{i}=127.0.0.1:{port}"))),
             ("Postgres__EndPoint", $"127.0.0.1:{Port}"), ("Postgres__TrustLocal", "true"), ("MoveBytesPerSecond", $"{moveBytesPerSecond}"),
         ];

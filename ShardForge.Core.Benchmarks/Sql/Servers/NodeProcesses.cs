@@ -37,6 +37,9 @@ internal sealed class NodeProcesses : SqlServers
         _memberPorts = Array.ConvertAll(_ports[count..], port => links?.To(port) ?? port);
     }
 
+    /// <summary>The cluster secret of all nodes that this process starts.</summary>
+    public static string Secret { get; } = Guid.NewGuid().ToString();
+
     public override string Name => "ShardForge";
 
     public override string User => "shardforge";
@@ -201,6 +204,7 @@ internal sealed class NodeProcesses : SqlServers
             return start;
         start.Environment["ShardForge__NodeId"] = $"n{node}";
         start.Environment["ShardForge__ListenEndPoint"] = $"127.0.0.1:{_ports[_count + node]}";
+        start.Environment["ShardForge__ClusterSecret"] = Secret;
         if (StorageNodes is not null)
             start.Environment["ShardForge__StorageNodes"] = StorageNodes;
         for (int member = 0; StorageNodes is null && member < _count; member++)

@@ -12,7 +12,8 @@ namespace ShardForge.Tests.Cluster.Deployment;
 public sealed class NodeFileTests
 {
     private static readonly ShardForgeConfig s_config = new() { DataDirectory = "/data", ShardCount = 1 };
-    private static readonly ShardForgeConfig s_listening = s_config with { ListenEndPoint = new(IPAddress.Loopback, 0) };
+    private static readonly ShardForgeConfig s_listening =
+        s_config with { ListenEndPoint = new(IPAddress.Loopback, 0), ClusterSecret = TestPorts.Secret };
     private FaultyFileSystem _files = null!;
 
     private NodeEnvironment Environment => new() { FileSystem = _files, LogSegmentBytes = 1024 * 1024, DiskReserveBytes = 4096 };

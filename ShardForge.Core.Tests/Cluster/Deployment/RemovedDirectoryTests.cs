@@ -12,7 +12,7 @@ public sealed class RemovedDirectoryTests
     public async Task R139_After_a_power_cut_at_any_step_the_next_open_finishes_the_work()
     {
         ShardForgeConfig config = new() { DataDirectory = "/data", LogDirectory = "/log", ShardDirectories = ["/shards"], ShardCount = 1 };
-        ShardForgeConfig listed = config with { StorageNodes = "localhost:7400" };
+        ShardForgeConfig listed = config with { StorageNodes = "localhost:7400", ClusterSecret = TestPorts.Secret };
         int step = 0;
         for (bool hasFailed = true; hasFailed; step++)
         {

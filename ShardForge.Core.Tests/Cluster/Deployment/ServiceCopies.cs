@@ -26,6 +26,7 @@ internal sealed class ServiceCopies : IAsyncDisposable
     {
         NodeId = $"n{copy}",
         ClusterName = _folder.Name,
+        ClusterSecret = TestPorts.Secret,
         DataDirectory = DirectoryOf(copy),
         ShardCount = 5,
         OperationTimeout = HealthWaits.Patience,

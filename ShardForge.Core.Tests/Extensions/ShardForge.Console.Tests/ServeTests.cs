@@ -70,7 +70,7 @@ public sealed class ServeTests
         await File.WriteAllTextAsync(Path.Combine(_folder, "sql.pem"), certificate.ExportCertificatePem());
         await File.WriteAllTextAsync(Path.Combine(_folder, "sql.key"), key.ExportPkcs8PrivateKeyPem());
         await File.WriteAllTextAsync(Path.Combine(_folder, "node.json"), """
-            { "ShardForge": { "ClusterSecret": "only the nodes of this test know it",
+            { "ShardForge": {
               "Postgres": { "AdministratorPassword": "open sesame", "CertificateFile": "sql.pem", "KeyFile": "sql.key" } } }
             """);
         const string Common = "serve --settings node.json --postgres 127.0.0.1:0 --shards 2";

@@ -22,7 +22,12 @@ internal sealed class ToolProcess : IAsyncDisposable
             UseShellExecute = false,
             RedirectStandardOutput = true,
             RedirectStandardError = true,
-            Environment = { ["TMPDIR"] = folder, ["ShardForge__OperationTimeout"] = "00:02:00" },
+            Environment =
+            {
+                ["TMPDIR"] = folder,
+                ["ShardForge__OperationTimeout"] = "00:02:00",
+                ["ShardForge__ClusterSecret"] = "only the nodes of this test know it",
+            },
         })!;
         Error = _process.StandardError.ReadToEndAsync();
     }

@@ -177,5 +177,9 @@ public sealed class MoveTests
         "serve", "--data", Path.Combine(_folder.FullName, $"n{node}"), "--node-id", $"n{node}", "--postgres", $"127.0.0.1:{_ports[node]}",
         "--listen", $"127.0.0.1:{_ports[3 + node]}",
         "--members", string.Join(',', _ports[3..].Select(static (port, at) => $"n{at}=127.0.0.1:{port}")),
-    ], new() { ["ShardForge__Postgres__AdministratorPassword"] = Database.Password })).WaitForAsync("Ready.");
+    ], new()
+    {
+        ["ShardForge__Postgres__AdministratorPassword"] = Database.Password,
+        ["ShardForge__ClusterSecret"] = "only the nodes of this test know it",
+    })).WaitForAsync("Ready.");
 }

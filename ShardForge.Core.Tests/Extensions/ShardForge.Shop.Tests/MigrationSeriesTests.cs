@@ -62,12 +62,13 @@ public sealed class MigrationSeriesTests
         await TestContext.Out.WriteLineAsync($"SHARDFORGE_SEED={seed}");
         Random random = new(seed);
         string nodes = string.Join(',', FreePorts.Find(3).Select(static (port, copy) => $"n{copy}=127.0.0.1:{port}"));
+        string secret = Guid.NewGuid().ToString();
         _pods = [.. Enumerable.Range(0, 3).Select(copy => new Pod(
             new Container($"n{copy}", DnsName: null, Volume: "/data", new() { ["ShardForge__DataDirectory"] = "/data" }, ["/ready"]),
-            _folder.FullName, []) { Arguments = [$"--ShardForge:StorageNodes={nodes}"] })];
+            _folder.FullName, []) { Arguments = [$"--ShardForge:StorageNodes={nodes}", $"--ShardForge:ClusterSecret={secret}"] })];
         await Task.WhenAll(_pods.Select(static pod => pod.StartAsync()));
         await using ShardForgeCluster admin = await ShardForgeCluster.OpenAsync(
-            new() { Durable = false, NodeId = "admin", StorageNodes = nodes });
+            new() { Durable = false, NodeId = "admin", StorageNodes = nodes, ClusterSecret = secret });
 
         foreach (string[] series in s_series.OrderBy(_ => random.Next()))
         {

@@ -6,6 +6,9 @@ namespace ShardForge.Tests.Cluster;
 /// <summary>Finds free TCP ports on the loopback interface.</summary>
 internal static class TestPorts
 {
+    /// <summary>The cluster secret of this process's nodes, which a peer port needs.</summary>
+    public static string Secret { get; } = Guid.NewGuid().ToString();
+
     /// <summary>Returns distinct addresses for the members n1, n2 and so on.</summary>
     public static Dictionary<string, EndPoint> Members(int count) => Free(count).Index()
         .ToDictionary(static each => $"n{each.Index + 1}", static EndPoint (each) => new IPEndPoint(IPAddress.Loopback, each.Item));

@@ -10,6 +10,9 @@ namespace ShardForge.Tests.Processes;
 /// </summary>
 internal sealed record NodeArguments(string DataDirectory, string NodeId, int ShardCount, IReadOnlyDictionary<string, int> PortByNode)
 {
+    /// <summary>The cluster secret of all these processes, which listen on loopback.</summary>
+    public const string Secret = "only the processes of a test know it";
+
     /// <summary>The engine that the variable <c>NODEHOST_ENGINE</c> names, or null.</summary>
     public static IStorageEngineFactory? Engine =>
         Environment.GetEnvironmentVariable("NODEHOST_ENGINE") is { } name ? StorageEngines.Parse(name) : null;
@@ -41,6 +44,7 @@ internal sealed record NodeArguments(string DataDirectory, string NodeId, int Sh
         return PortByNode.Count == 0 ? config : config with
         {
             ListenEndPoint = new IPEndPoint(IPAddress.Loopback, PortByNode[NodeId]),
+            ClusterSecret = Secret,
             Members = PortByNode.ToDictionary(
                 static member => member.Key, static member => (EndPoint)new IPEndPoint(IPAddress.Loopback, member.Value)),
         };

@@ -35,6 +35,7 @@ internal static class ServiceSession
             NodeId = args[2],
             DataDirectory = args[3],
             ShareDirectory = true,
+            ClusterSecret = NodeArguments.Secret,
             ShardCount = 4,
             LoggerFactory = log,
 

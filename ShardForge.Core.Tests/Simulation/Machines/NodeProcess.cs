@@ -45,6 +45,7 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         {
             FileSystem = machine.Disk.Files,
             Transport = Transport,
+            EncryptsLinks = false,      // the system's TLS has randomness that no seed decides
             HostName = machine.Name,
             LogSegmentBytes = dice.Pick(128 << 10, 1 << 20),
             ColdRound = TimeSpan.FromMilliseconds(dice.Pick(100, 1_000)),
@@ -53,7 +54,11 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         };
         try
         {
-            ShardForgeConfig config = world.Plan.Tune(_settings, world, machine, dice) with { LoggerFactory = log };
+            ShardForgeConfig config = world.Plan.Tune(_settings, world, machine, dice) with
+            {
+                LoggerFactory = log,
+                ClusterSecret = "the secret of the simulation",
+            };
             process.Disk!.Durability.Inherit();
             ShardForgeCluster db = await ShardForgeCluster.OpenWithoutWaitAsync(config, environment, _opening.Token);
             _opened.SetResult(db);

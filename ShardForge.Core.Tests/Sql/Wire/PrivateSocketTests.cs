@@ -7,6 +7,7 @@ using ShardForge.Hosting;
 using ShardForge.Sql.PgWire;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Testing;
+using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Sql.Databases;
 
 namespace ShardForge.Tests.Sql.Wire;
@@ -82,7 +83,8 @@ public sealed class PrivateSocketTests
     public async Task Nodes_that_listen_for_peers_have_the_same_host_and_sockets_of_their_own()
     {
         Assume.That(PrivateSocketDirectory.TryCreateInHome(), Is.Not.Null, "the user has a home directory");
-        ShardForgeConfig config = new() { Durable = false, ShardCount = 1, ListenEndPoint = new IPEndPoint(IPAddress.Loopback, 0) };
+        ShardForgeConfig config =
+            new() { Durable = false, ShardCount = 1, ListenEndPoint = new(IPAddress.Loopback, 0), ClusterSecret = TestPorts.Secret };
         await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(config with { ClusterName = "a" });
         await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(config with { ClusterName = "b" });
         NpgsqlConnectionStringBuilder address = new(first.ConnectionString);

@@ -47,12 +47,12 @@ internal sealed class ServeFlags
     /// <summary>Merges the file, the environment and the flags that have one value.</summary>
     public IConfiguration ReadSettings(Session session)
     {
-        // In the file, an empty string or array is the same as no value.
+        // In the file, an empty string or array is the same as no value. An empty secret is kept, so that the node refuses it.
         ConfigurationBuilder sources = new();
         if (session.Get(_file) is { } file)
         {
             sources.AddInMemoryCollection(ReadFile(file).AsEnumerable()
-                .Select(static each => each.Value is "" ? new(each.Key, null) : each));
+                .Select(static each => each.Value is "" && !IsSecret(each.Key) ? new(each.Key, null) : each));
         }
 
         IEnumerable<KeyValuePair<string, string?>> flags = _plain.Select(flag => (flag.Setting, Value: session.Get(flag.Option)))
@@ -88,6 +88,9 @@ internal sealed class ServeFlags
             },
         };
     }
+
+    private static bool IsSecret(string key) =>
+        Array.Exists(["Secret", "Passphrase", "Password"], (string end) => key.EndsWith(end, StringComparison.OrdinalIgnoreCase));
 
     // The flag replaces an array of the file too, which a later source of the configuration would not.
     private static IConfiguration WithDisks(IConfiguration settings, string? disks)
