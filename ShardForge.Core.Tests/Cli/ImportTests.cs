@@ -21,28 +21,28 @@ public sealed class ImportTests
     private static IEnumerable<TestCaseData> Encodings =>
     [
         new(new UTF8Encoding(false)), new(new UTF8Encoding(true)), new(new UnicodeEncoding(false, true)),
-            new(new UnicodeEncoding(true, true)),
-        new(new UnicodeEncoding(false, false)), new(CodePage("windows-1252")),
+        new(new UnicodeEncoding(true, true)), new(new UTF32Encoding(false, true)),
     ];
 
     [TestCaseSource(nameof(Encodings))]
-    public async Task The_encoding_of_a_file_is_detected(Encoding encoding)
+    public async Task A_file_is_UTF8_or_has_a_byte_order_mark(Encoding encoding)
     {
         ToolRun run = await PreviewAsync([.. encoding.GetPreamble(), .. encoding.GetBytes(Accents)]);
         Assert.That((run.Code, Entries(run)), Is.EqualTo((0, "user/1=Ada Müller;user/2=„Spaß“")), run.Error);
-        Assert.That(run.Error.Contains("Windows-1252", StringComparison.Ordinal), Is.EqualTo(encoding.CodePage == 1252),
-            "what is assumed is said");
     }
 
-    [TestCase("windows-1251", "Гуве Навабу", "--encoding")]
-    [TestCase("gbk", "房合敬垦", "--encoding")]
-    [TestCase("shift_jis", "課奮表", "--encoding")]
-    public async Task An_ambiguous_encoding_must_be_specified_and_is_then_read(string encoding, string name, string message)
+    [TestCase("windows-1250", "Wałęsa", "Line 3")]
+    [TestCase("windows-1252", "Müller", "Line 3")]
+    [TestCase("windows-1251", "Гуве Навабу", "Line 3")]
+    [TestCase("gbk", "房合敬垦", "Line 3")]
+    [TestCase("shift_jis", "課奮表", "Line 3")]
+    [TestCase("utf-16", "Ada", "Line 1")]
+    public async Task Any_other_encoding_must_be_named_and_is_then_read(string encoding, string name, string line)
     {
         byte[] bytes = CodePage(encoding).GetBytes($"key,value\na,1\nb,{name}\n");
         ToolRun unclear = await PreviewAsync(bytes);
         Assert.That((unclear.Code, unclear.Output), Is.EqualTo((ExitCode.Failed, "")));
-        Assert.That(unclear.Error, Does.Contain("Line 3").And.Contain(message));
+        Assert.That(unclear.Error, Does.Contain(line).And.Contain("UTF-8, begin with a byte order mark").And.Contain("--encoding"));
         Assert.That(Entries(await PreviewAsync(bytes, "--encoding", encoding)), Is.EqualTo($"a=1;b={name}"));
     }
 
@@ -108,7 +108,13 @@ public sealed class ImportTests
     public async Task Invalid_bytes_are_never_replaced()
     {
         byte[] start = Bytes("key,value\na,Müller\n");
-        foreach (byte[] content in new byte[][] { [.. Encoding.UTF8.Preamble, .. start, 0xFC], [.. start, .. "b,"u8, 0xFC, 0x20, 0xE4] })
+        byte[][] contents =
+        [
+            [.. Encoding.UTF8.Preamble, .. start, 0xFC], [.. start, .. "b,"u8, 0xFC, 0x20, 0xE4], [.. start, .. "b,"u8, 0xC3],
+            [.. Encoding.Unicode.Preamble, .. Encoding.Unicode.GetBytes("key,value\na,1\nb,"), 0x00, 0xD8, 0x41, 0x00],
+            [.. "[\n\n{\"key\":\"a\",\"value\":\""u8, 0xFC, .. "\"}]"u8],
+        ];
+        foreach (byte[] content in contents)
         {
             ToolRun run = await PreviewAsync(content);
             Assert.That((run.Code, run.Error.Contains("Line 3", StringComparison.Ordinal)), Is.EqualTo((ExitCode.Failed, true)), run.Error);
@@ -121,7 +127,7 @@ public sealed class ImportTests
     {
         using System.IO.Pipes.AnonymousPipeServerStream writing = new(System.IO.Pipes.PipeDirection.Out);
         using SafeHandle reading = writing.ClientSafePipeHandle;
-        await writing.WriteAsync(Encoding.Unicode.GetBytes("key,value\r\na,1\r\n"));
+        await writing.WriteAsync(Encoding.Unicode.GetBytes("\uFEFFkey,value\r\na,1\r\n"));
         writing.SafePipeHandle.Dispose();
         ToolRun run = await ToolRun.CallAsync("import", $"/dev/fd/{reading.DangerousGetHandle()}", "--dry-run");
         Assert.That(Entries(run), Is.EqualTo("a=1"), run.Error);

@@ -17,17 +17,29 @@ public sealed class ScriptTests
     [TestCase("utf-8", "\r", "")]
     [TestCase("utf-16", "\r\n", "")]
     [TestCase("utf-16BE", "\n", "")]
-    [TestCase("windows-1252", "\r\n", "")]
+    [TestCase("windows-1252", "\r\n", "", "--encoding", "windows-1252")]
     [TestCase("iso-8859-2", "\n", "SET client_encoding = 'LATIN2';\n")]
-    public async Task Encodings_and_line_ends_are_detected(string encoding, string lineEnd, string head)
+    public async Task A_script_is_read_in_the_encoding_that_is_named(string encoding, string lineEnd, string head, params string[] options)
     {
         Encoding.RegisterProvider(CodePagesEncodingProvider.Instance);
         Encoding saved = Encoding.GetEncoding(encoding);
         string script = $"{head}-- it's a comment\n{Table}insert into t values ('Jürgen');\ncopy t from stdin;\nŠárka\n\\.\nselect nam;\n";
         await using Node node = await Node.OpenAsync();
-        ToolRun run = await node.RunAsync([.. saved.GetPreamble(), .. saved.GetBytes(script.ReplaceLineEndings(lineEnd))]);
+        ToolRun run = await node.RunAsync([.. saved.GetPreamble(), .. saved.GetBytes(script.ReplaceLineEndings(lineEnd))], options);
         Assert.That(run.Error, Does.Contain($"line {(head.Length > 0 ? 8 : 7)}: select nam;\n"));
         Assert.That(await node.ReadAsync("select n from t order by n"), Is.EqualTo("Jürgen\nŠárka\n"), run.Error);
+    }
+
+    [TestCase("select 1;\nselect 'Jürgen';\n", "Line 2 is not valid UTF-8. A file must be UTF-8, begin with a byte order mark")]
+    [TestCase("SET client_encoding = 'LATIN1';\nSET client_encoding = 'UTF8';\nselect 'Ã¼';\n", "Line 2 changes the encoding")]
+    public async Task The_encoding_of_a_script_is_not_guessed(string script, string message)
+    {
+        using TempFolder folder = new();
+        string file = Path.Combine(folder, "script.sql");
+        await File.WriteAllBytesAsync(file, Encoding.Latin1.GetBytes(script));
+        ToolRun run = await ToolRun.CallAsync("sql", "--file", file, "--data", "never opened");
+        Assert.That(run.Code, Is.EqualTo(ExitCode.Failed));
+        Assert.That(run.Error, Does.Contain(message).And.Contain("--encoding").And.Contain("Nothing was run."));
     }
 
     // dump.sql is the output of pg_dump --create.
@@ -43,7 +55,7 @@ public sealed class ScriptTests
         Assert.That(run.Error, Does.Contain("database shop are left out").And.Contain("OWNER TO postgres is left out"));
         Assert.That(await node.ReadAsync("select name, total, g(1) from v order by total"), Is.EqualTo("Jürgen\t5.50\t1\nZoë\t7.00\t1\n"));
         Assert.That(await node.ReadAsync("select string_agg(a, '|' order by a), count(*) from one"),
-            Is.EqualTo("|-- x|/* y|\\.|a;b|it's\t7\n"));
+            Is.EqualTo("|-- x|/* y|\\\\.|a;b|it's\t7\n"));
         ToolRun again = await ToolRun.CallAsync(dump, ["sql", "--data", node.Data, .. options]);
         bool isSingle = options.Contains("--single-transaction", StringComparer.Ordinal);
         Assert.That(again.Code, Is.EqualTo(isSingle ? ExitCode.Failed : ExitCode.Done), again.Error);

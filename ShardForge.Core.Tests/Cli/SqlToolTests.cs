@@ -21,7 +21,9 @@ public sealed class SqlToolTests
         Assert.That((created.Code, created.Output, created.Error), Is.EqualTo((ExitCode.Done, "", "CREATE TABLE\n")));
         await ToolRun.ReadAsync("sql", "insert into users values (1, E'Ada\\tL.\\x1b[31m', true), (2, null, false)", "--data", data);
         Assert.That(await ToolRun.ReadAsync("sql", "select * from users order by id", "--data", data),
-            Is.EqualTo("1\tAda\\tL.\\u001b[31m\tt\n2\t\tf\n"), "a terminal obeys nothing of it");
+            Is.EqualTo("1\tAda\\tL.\u001b[31m\tt\n2\t\\N\tf\n"));
+        Assert.That(await ToolRun.ReadAsync("sql", "select * from users", "--table", "--data", data),
+            Does.Contain("Ada\\tL.\\u001b[31m"), "a terminal obeys nothing of it");
 
         JsonElement result = await ReadJsonAsync("select id, name, is_new, 1.50 as price from users order by id", data);
         Assert.That(result.GetProperty("columns").EnumerateArray().Select(static name => name.GetString()),
@@ -33,6 +35,63 @@ public sealed class SqlToolTests
             Is.EqualTo((0, "DELETE 1")));
         JsonElement both = await ReadJsonAsync("select 1; select 'NaN'::numeric", data);
         Assert.That(both[1].GetProperty("rows")[0][0].GetString(), Is.EqualTo("NaN"));
+    }
+
+    [Test]
+    public async Task A_pipe_gets_the_text_format_of_COPY()
+    {
+        const string Query = """
+            select * from (values (U&'\FEFFa', null), ('C:\new', E'C:\new'), ('\N', ''), (U&'\0645\06CC\200C\0631', '👩‍🔧'),
+                (E'\b\t\013\f\r', '\x00'::bytea::text)) v
+            """;
+        using TempFolder data = new();
+        await using ShardForgeCluster db = await OpenAsync(data);
+        string piped = await ToolRun.ReadAsync("sql", Query, "--data", data);
+        Assert.That(piped, Does.Contain("a\t\\N\nC:\\\\new\tC:\\new\n\\\\N\t\n\u0645\u06CC\u200C\u0631\t👩‍🔧\n"));
+        Assert.That(await ToolRun.ReadAsync("sql", $"copy ({Query}) to stdout", "--data", data), Is.EqualTo(piped));
+    }
+
+    [Test]
+    public async Task The_output_of_COPY_keeps_its_place_among_the_results([Values] bool isScript)
+    {
+        const string Text = "select 'a'; copy (select 1 as n, 'x,y' as t) to stdout (format csv, header); select 'b'; "
+            + "copy (select 1 / 0) to stdout; select 'c';";
+        using TempFolder data = new();
+        await using ShardForgeCluster db = await OpenAsync(data);
+        ToolRun run = await ToolRun.CallAsync(Text, ["sql", "--data", data, .. isScript ? new[] { "--file", "-" } : [Text]]);
+        Assert.That((run.Code, run.Output), Is.EqualTo((ExitCode.Failed, "a\nn,t\n1,\"x,y\"\nb\n")), run.Error);
+        Assert.That(run.Error, Does.Contain("COPY 1").And.Contain("22012"));
+    }
+
+    [Test]
+    public async Task A_table_is_piped_from_one_COPY_into_another([Values("text", "csv", "binary")] string format)
+    {
+        using TempFolder data = new();
+        await using ShardForgeCluster db = await OpenAsync(data);
+        await ToolRun.ReadAsync("sql", "create table a as select n, repeat(E'ü\\n\"', 300) t from generate_series(1, 600) n; "
+            + "create table b (like a)", "--data", data);
+        byte[] rows = await RunAsync($"copy a to stdout (format {format})", []);
+        await RunAsync($"copy b from stdin (format {format})", rows);
+        Assert.That(await ToolRun.ReadAsync("sql", "select count(*) from a natural join b", "--data", data), Is.EqualTo("600\n"));
+
+        async Task<byte[]> RunAsync(string statement, byte[] input)
+        {
+            using MemoryStream output = new();
+            await using ToolConsole console =
+                new() { Input = new MemoryStream(input), Output = new StreamWriter(output), Error = new StringWriter() };
+            Assert.That(await Tool.RunAsync(["sql", statement, "--data", data], console), Is.Zero, console.Error.ToString());
+            return output.ToArray();
+        }
+    }
+
+    [Test]
+    public async Task A_session_survives_a_COPY_whose_output_is_abandoned()
+    {
+        using TempFolder data = new();
+        await using ShardForgeCluster db = await OpenAsync(data);
+        await using IAdminSqlSession sql = await db.Admin.OpenSqlAsync();
+        Assert.That((await sql.CopyToAsync("copy (select generate_series(1, 10000000)) to stdout").FirstAsync()).Data.IsEmpty, Is.False);
+        Assert.That((await sql.RunAsync("select 1").LastAsync()).Done, Is.EqualTo("SELECT 1"));
     }
 
     [Test]

@@ -45,6 +45,9 @@ internal sealed record AdminRequest
 
     public bool Commits { get; init; }
 
+    /// <summary>Whether the client of a SQL request takes the data of <c>COPY … TO STDOUT</c>. An older one would drop it.</summary>
+    public bool TakesCopyData { get; init; }
+
     /// <summary>Whether a drain request ends the drain, so that the node may lead again, or a cancel request the session.</summary>
     public bool Ends { get; init; }
 

@@ -169,7 +169,7 @@ internal sealed class AdminSession(
                 await admin.StopArchiveAsync(Needed(request.Chain, "chain"), cancellationToken).ConfigureAwait(false), json.ArchiveStatus),
             AdminCommand.DrainNode => Answer(await admin.DrainNodeAsync(
                 Needed(request.Node, "node"), request.Ends, request.DryRun, cancellationToken).ConfigureAwait(false), json.AdminAction),
-            AdminCommand.Sql => await RunSqlAsync(Needed(request.Text, "text"), cancellationToken).ConfigureAwait(false),
+            AdminCommand.Sql => await RunSqlAsync(request, cancellationToken).ConfigureAwait(false),
             AdminCommand.Metrics =>
                 Answer(await admin.GetMetricsAsync(cancellationToken).ConfigureAwait(false), json.IReadOnlyListNodeMetrics),
             AdminCommand.CopyFrom => await CopyFromAsync(request, cancellationToken).ConfigureAwait(false),
@@ -240,12 +240,15 @@ internal sealed class AdminSession(
         return Answer(new SqlPart(), AdminJson.Default.SqlPart);
     }
 
-    private async Task<AdminFrame> RunSqlAsync(string text, CancellationToken cancellationToken)
+    private async Task<AdminFrame> RunSqlAsync(AdminRequest request, CancellationToken cancellationToken)
     {
+        string text = Needed(request.Text, "text");
         if (_copy is not null)
             throw new InvalidOperationException("The data of a COPY has not ended. Nothing was done.");
         _sql ??= await admin.OpenSqlAsync(cancellationToken).ConfigureAwait(false);
-        await foreach (SqlPart part in _sql.RunAsync(text, cancellationToken).ConfigureAwait(false))
+        IAsyncEnumerable<SqlPart> parts =
+            request.TakesCopyData ? _sql.CopyToAsync(text, cancellationToken) : _sql.RunAsync(text, cancellationToken);
+        await foreach (SqlPart part in parts.ConfigureAwait(false))
             await WriteAsync(AdminFrame.Of(AdminFrameKind.Part, part, AdminJson.Default.SqlPart), cancellationToken).ConfigureAwait(false);
         return Answer(new SqlPart(), AdminJson.Default.SqlPart);
     }

@@ -25,6 +25,13 @@ public interface IAdminSqlSession : IAsyncDisposable
     IAsyncEnumerable<SqlPart> CopyFromAsync(
         string statement, IAsyncEnumerable<ReadOnlyMemory<byte>> data, CancellationToken cancellationToken = default) =>
         throw new NotSupportedException("This session cannot take data for COPY.");
+
+    /// <summary>Runs statements as <see cref="RunAsync"/> does, among which may be <c>COPY … TO STDOUT</c>.</summary>
+    /// <param name="text">The statements, separated by semicolons.</param>
+    /// <param name="cancellationToken">Cancels the statements. A remote session is then closed.</param>
+    /// <returns>The streamed results, with the output of COPY in <see cref="SqlPart.Data"/>.</returns>
+    /// <exception cref="Sql.ShardForgeSqlException">A statement failed; those after it did not run.</exception>
+    IAsyncEnumerable<SqlPart> CopyToAsync(string text, CancellationToken cancellationToken = default);
 }
 
 /// <summary>One part of the streamed result of SQL statements. A query yields its columns, then rows, then its command tag.</summary>
@@ -35,6 +42,9 @@ public sealed record SqlPart
 
     /// <summary>The next rows, with a value for each column; null for NULL.</summary>
     public IReadOnlyList<IReadOnlyList<string?>> Rows { get; init; } = [];
+
+    /// <summary>The next whole rows of <c>COPY … TO STDOUT</c>, in that statement's format and encoding.</summary>
+    public ReadOnlyMemory<byte> Data { get; init; }
 
     /// <summary>The command tag of a statement that has completed, such as <c>INSERT 0 1</c>, or null.</summary>
     public string? Done { get; init; }

@@ -93,6 +93,26 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
         }
     }
 
+    public async IAsyncEnumerable<SqlPart> CopyToAsync(string text, [EnumeratorCancellation] CancellationToken cancellationToken = default)
+    {
+        using CancellationTokenSource abandoned = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        CopyOutParts output = new();
+        _session.CopyChannel = output;
+        Task running = output.PassOnAsync(RunAsync(text, abandoned.Token), abandoned.Token);
+        try
+        {
+            await foreach (SqlPart part in output.ReadAsync().ConfigureAwait(false))
+                yield return part;
+            await running.ConfigureAwait(false);
+        }
+        finally
+        {
+            await abandoned.CancelAsync().ConfigureAwait(false);
+            await running.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            _session.CopyChannel = null;
+        }
+    }
+
     private void AddNotice(ShardForgeNotice notice)
     {
         if (_notices.Count <= NoticesMax)

@@ -11,13 +11,11 @@ internal sealed class RemoteSqlSession(AdminStream stream) : IAdminSqlSession
 
     private bool _isLost;
 
-    public async IAsyncEnumerable<SqlPart> RunAsync(string text, [EnumeratorCancellation] CancellationToken cancellationToken = default)
-    {
-        ArgumentNullException.ThrowIfNull(text);
-        Begin();
-        await foreach (SqlPart part in AskAsync(new() { Command = AdminCommand.Sql, Text = text }, cancellationToken).ConfigureAwait(false))
-            yield return part;
-    }
+    public IAsyncEnumerable<SqlPart> RunAsync(string text, CancellationToken cancellationToken = default) =>
+        RunAsync(text, takesCopyData: false, cancellationToken);
+
+    public IAsyncEnumerable<SqlPart> CopyToAsync(string text, CancellationToken cancellationToken = default) =>
+        RunAsync(text, takesCopyData: true, cancellationToken);
 
     public async IAsyncEnumerable<SqlPart> CopyFromAsync(string statement, IAsyncEnumerable<ReadOnlyMemory<byte>> data,
         [EnumeratorCancellation] CancellationToken cancellationToken = default)
@@ -27,6 +25,16 @@ internal sealed class RemoteSqlSession(AdminStream stream) : IAdminSqlSession
         Begin();
         AdminRequest request = new() { Command = AdminCommand.CopyFrom, Text = statement };
         await SendDataAsync(request, data, cancellationToken).ConfigureAwait(false);
+        await foreach (SqlPart part in AskAsync(request, cancellationToken).ConfigureAwait(false))
+            yield return part;
+    }
+
+    private async IAsyncEnumerable<SqlPart> RunAsync(
+        string text, bool takesCopyData, [EnumeratorCancellation] CancellationToken cancellationToken)
+    {
+        ArgumentNullException.ThrowIfNull(text);
+        Begin();
+        AdminRequest request = new() { Command = AdminCommand.Sql, Text = text, TakesCopyData = takesCopyData };
         await foreach (SqlPart part in AskAsync(request, cancellationToken).ConfigureAwait(false))
             yield return part;
     }

@@ -35,6 +35,16 @@ internal sealed class ToolConsole : IAsyncDisposable
         Error = new StreamWriter(Console.OpenStandardError(), s_utf8) { AutoFlush = true },
     };
 
+    /// <summary>Writes bytes unchanged to standard output. One that only takes text gets them as UTF-8.</summary>
+    public async Task WriteBytesAsync(ReadOnlyMemory<byte> bytes, CancellationToken cancellationToken)
+    {
+        await Output.FlushAsync(cancellationToken);
+        if (Output is StreamWriter { BaseStream: { } stream })
+            await stream.WriteAsync(bytes, cancellationToken);
+        else
+            await Output.WriteAsync(s_utf8.GetString(bytes.Span).AsMemory(), cancellationToken);
+    }
+
     /// <summary>Writes what is buffered. Returns false if that fails, as it does on a full disk.</summary>
     public async Task<bool> TryFlushAsync()
     {

@@ -1,4 +1,5 @@
 using System.CommandLine;
+using System.Text;
 using System.Text.Json;
 using ShardForge.Cli.Import;
 using ShardForge.Cli.Input;
@@ -43,12 +44,9 @@ internal static class ImportCommand
             bool hasBegun = false;
             try
             {
-                using InputText text = await InputText.OpenAsync(session.Get(file), session.Console.Input, session.Get(encoding), token);
-                ImportFile source = ImportFile.Open(text, session.Get(csv), choices, session.Get(from) ?? 1);
-                foreach (string note in source.Notes)
-                    await session.TellAsync($"{note}");
-                ImportCheck check = new(session, source);
-                await check.RunAsync(token);
+                using InputText text =
+                    await InputText.OpenAsync(session.Get(file), session.Console.Input, session.Get(encoding), isScript: false, token);
+                ImportCheck check = await CheckAsync(session, text, session.Get(csv), choices, session.Get(from) ?? 1, token);
                 hasBegun = true;
                 return await ImportAsync(session, check, writer, session.Get(skip), token);
             }
@@ -65,6 +63,24 @@ internal static class ImportCommand
         HelpName = "name",
         DefaultValueFactory = _ => name,
     };
+
+    private static async Task<ImportCheck> CheckAsync(
+        Session session, InputText text, bool isCsv, CsvChoices choices, int firstLine, CancellationToken cancellationToken)
+    {
+        try
+        {
+            ImportFile source = ImportFile.Open(text, isCsv, choices, firstLine);
+            if (source.Note is { } note)
+                await session.TellAsync($"{note}");
+            ImportCheck check = new(session, source);
+            await check.RunAsync(cancellationToken);
+            return check;
+        }
+        catch (DecoderFallbackException error)
+        {
+            throw text.Explain(error);
+        }
+    }
 
     // A null writer means a dry run.
     private static async Task<int> ImportAsync(

@@ -1,5 +1,7 @@
 using System.CommandLine;
+using System.Runtime.CompilerServices;
 using System.Text;
+using System.Text.RegularExpressions;
 using ShardForge.Admin;
 using ShardForge.Cli.Input;
 using ShardForge.Cli.Sql;
@@ -8,7 +10,7 @@ using ShardForge.Sql;
 namespace ShardForge.Cli.Commands;
 
 /// <summary>The command <c>sql</c>, which runs a statement, a script file, or an interactive shell.</summary>
-internal static class SqlCommand
+internal static partial class SqlCommand
 {
     private static readonly string[] s_words =
     [
@@ -62,7 +64,7 @@ internal static class SqlCommand
     {
         try
         {
-            using InputText text = await OpenAsync(session, path, encoding, token);
+            using InputText text = await InputText.OpenAsync(path, session.Console.Input, encoding, isScript: true, token);
             ScriptFile script = new(session, text, isSingle);
             await script.CheckAsync(token);
             await using SqlTarget target = await SqlTarget.OpenAsync(session, token);
@@ -74,19 +76,13 @@ internal static class SqlCommand
         }
     }
 
-    private static async Task<InputText> OpenAsync(Session session, string path, string? encoding, CancellationToken cancellationToken)
-    {
-        InputText text = await InputText.OpenAsync(path, session.Console.Input, encoding, cancellationToken);
-        if (text.Note is { } note)
-            await session.TellAsync($"{note}");
-        return text;
-    }
-
     private static async Task<int> RunTextAsync(
         Session session, IClusterAdmin admin, string? database, string text, string? encoding, CancellationToken cancellationToken)
     {
         List<ScriptItem> statements = StatementSplitter.ItemsOf(text);
-        using InputText? data = statements is [{ ReadsStdin: true }] ? await OpenAsync(session, "-", encoding, cancellationToken) : null;
+        bool readsStdin = statements is [{ ReadsStdin: true }];
+        using InputText? data = readsStdin && !BinaryCopy().IsMatch(text)
+            ? await InputText.OpenAsync("-", session.Console.Input, encoding, isScript: false, cancellationToken) : null;
         if (data is not null && ScriptSession.FindFault(statements[0]) is { } fault)
             throw new InvalidDataException(fault);
         await using IAdminSqlSession sql = await DatabaseChoice.OpenAsync(admin, database, cancellationToken);
@@ -95,8 +91,14 @@ internal static class SqlCommand
         ResultWriter writer = new(session) { IsInList = session.Output.IsJson && statements.Count > 1 };
         try
         {
-            await writer.WriteAsync(data is null ? sql.RunAsync(text, cancellationToken)
-                : sql.CopyFromAsync(text, ReadChunks(data.ReadUtf8()).ToAsyncEnumerable(), cancellationToken), cancellationToken);
+            await (readsStdin
+                ? writer.WriteAsync(sql.CopyFromAsync(text, ReadChunksAsync(data?.ReadUtf8() ?? session.Console.Input, cancellationToken),
+                    cancellationToken), cancellationToken)
+                : writer.RunAsync(sql, text, statements.Exists(static each => each.IsCopy), cancellationToken));
+        }
+        catch (DecoderFallbackException error) when (data is not null)
+        {
+            throw new InvalidDataException($"{data.Explain(error).Message} Nothing was changed.", error);
         }
         catch (ShardForgeSqlException error)
         {
@@ -114,10 +116,11 @@ internal static class SqlCommand
         return ExitCode.Failed;
     }
 
-    private static IEnumerable<ReadOnlyMemory<byte>> ReadChunks(Stream data)
+    private static async IAsyncEnumerable<ReadOnlyMemory<byte>> ReadChunksAsync(
+        Stream data, [EnumeratorCancellation] CancellationToken cancellationToken)
     {
         byte[] chunk = new byte[128 * 1024];
-        for (int bytes; (bytes = data.Read(chunk)) > 0;)
+        for (int bytes; (bytes = await data.ReadAtLeastAsync(chunk, chunk.Length, false, cancellationToken)) > 0;)
             yield return chunk.AsMemory(0, bytes);
     }
 
@@ -125,8 +128,7 @@ internal static class SqlCommand
     {
         SqlShell? shell = null;
         bool isEdited = session.Console is { IsTerminal: true, CanAsk: true } && EditedLines.IsSupported;
-        using StreamReader input = new(
-            session.Console.Input, new UTF8Encoding(encoderShouldEmitUTF8Identifier: true, throwOnInvalidBytes: true), leaveOpen: true);
+        using StreamReader input = new(session.Console.Input, TextEncoding.Utf8, leaveOpen: true);
         ILineSource lines = isEdited ? new EditedLines(() => (shell?.Names ?? []).Concat(s_words), StatementHistory.OfUser())
             : new PlainLines(input);
         string cluster = (await target.Admin.GetStatusAsync(cancellationToken)).Cluster;
@@ -141,4 +143,8 @@ internal static class SqlCommand
             return await shell.RunAsync(cancellationToken);
         }
     }
+
+    [GeneratedRegex(@"\bstdin\s*((with\s+)?binary|(with\s*)?\([^)]*\bformat\s+'?binary)\b", RegexOptions.IgnoreCase
+        | RegexOptions.ExplicitCapture, matchTimeoutMilliseconds: 10_000)]
+    private static partial Regex BinaryCopy();
 }

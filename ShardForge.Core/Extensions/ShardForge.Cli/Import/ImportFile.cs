@@ -7,8 +7,8 @@ namespace ShardForge.Cli.Import;
 /// <summary>The entries of an import file in CSV, JSON lines or a JSON array. It can be read more than once.</summary>
 internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray, CsvChoices choices, int firstLine)
 {
-    /// <summary>Messages about the assumptions that were made and the parts that are ignored.</summary>
-    public IEnumerable<string> Notes => new[] { text.Note, layout?.Note }.OfType<string>();
+    /// <summary>A message about the parts of the file that are ignored, or null.</summary>
+    public string? Note => layout?.Note;
 
     /// <param name="text">The file.</param>
     /// <param name="isCsv">True to force CSV; false to detect the format from the first character.</param>
@@ -105,7 +105,7 @@ internal sealed class ImportFile(InputText text, CsvLayout? layout, bool isArray
 
     private async IAsyncEnumerable<ImportRow> ReadArrayAsync([EnumeratorCancellation] CancellationToken cancellationToken)
     {
-        Stream utf8 = text.ReadUtf8();
+        await using Stream utf8 = text.ReadUtf8();
         int number = 0;
         await foreach (JsonElement element in JsonSerializer.DeserializeAsyncEnumerable(utf8, CliJson.Plain.JsonElement, cancellationToken))
             yield return Read(element, ++number);

@@ -30,22 +30,14 @@ internal sealed class PlainLines(TextReader reader) : ILineSource
         return Task.FromResult(Read());
     }
 
-    /// <exception cref="InvalidDataException">The bytes of a pipe are not UTF-8.</exception>
     public string? Read()
     {
         _line.Clear();
-        try
+        for (int next; (next = reader.Read()) >= 0;)
         {
-            for (int next; (next = reader.Read()) >= 0;)
-            {
-                _line.Append((char)next);
-                if (next == '\n' || (next == '\r' && reader.Peek() != '\n'))
-                    break;
-            }
-        }
-        catch (DecoderFallbackException error)
-        {
-            throw new InvalidDataException("The input is not UTF-8. With '--file -' its encoding is detected, or can be given.", error);
+            _line.Append((char)next);
+            if (next == '\n' || (next == '\r' && reader.Peek() != '\n'))
+                break;
         }
 
         return _line.Length == 0 ? null : _line.ToString();

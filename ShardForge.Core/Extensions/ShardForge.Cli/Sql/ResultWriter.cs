@@ -5,7 +5,7 @@ using ShardForge.Admin;
 
 namespace ShardForge.Cli.Sql;
 
-/// <summary>Streams statement results as a table, as tab-separated lines, in expanded form, or as JSON.</summary>
+/// <summary>Streams statement results as a table, in the text format of COPY, in expanded form, or as JSON.</summary>
 internal sealed class ResultWriter(Session session)
 {
     /// <summary>A longer result is printed as several tables, because it may not fit in memory.</summary>
@@ -35,6 +35,10 @@ internal sealed class ResultWriter(Session session)
     /// <summary>Whether a COMMIT was among the statements.</summary>
     public bool HasCommitted { get; private set; }
 
+    /// <summary>Runs statements, and writes their results. The data of <c>COPY … TO STDOUT</c> has no place in JSON.</summary>
+    public Task RunAsync(IAdminSqlSession sql, string text, bool hasCopy, CancellationToken cancellationToken) => WriteAsync(
+        hasCopy && !_output.IsJson ? sql.CopyToAsync(text, cancellationToken) : sql.RunAsync(text, cancellationToken), cancellationToken);
+
     /// <summary>Writes the parts of the results as they arrive.</summary>
     public async Task WriteAsync(IAsyncEnumerable<SqlPart> parts, CancellationToken cancellationToken)
     {
@@ -50,6 +54,8 @@ internal sealed class ResultWriter(Session session)
                     await BeginJsonAsync(part.Columns);
             }
 
+            if (!part.Data.IsEmpty)
+                await session.Console.WriteBytesAsync(part.Data, cancellationToken);
             foreach (IReadOnlyList<string?> row in part.Rows)
                 await WriteAsync(row);
             if (part.Done is null)
@@ -96,12 +102,15 @@ internal sealed class ResultWriter(Session session)
         {
             await _output.WriteLineAsync($"-[ {_count} ]-");
             int width = _columns.Max(static column => SqlCell.Show(column.Name).Length);
+            Func<string?, string> show = _output.IsForPeople ? SqlCell.Show : SqlCell.ToCopyText;
             for (int i = 0; i < row.Count; i++)
-                await _output.WriteLineAsync($"{SqlCell.Show(_columns[i].Name).PadRight(width)}   {SqlCell.Show(row[i])}");
+                await _output.WriteLineAsync($"{SqlCell.Show(_columns[i].Name).PadRight(width)}   {show(row[i])}");
         }
         else if (!_output.IsForPeople)
         {
-            await _output.WriteLineAsync(string.Join('\t', row.Select(SqlCell.Show)));
+            // COPY FROM would skip a byte order mark at the start of its data.
+            string line = string.Join('\t', row.Select(SqlCell.ToCopyText));
+            await _output.WriteLineAsync(_count == 1 && line.StartsWith('\uFEFF') ? $"\\{line}" : line);
         }
         else
         {

@@ -1,3 +1,4 @@
+using System.Text;
 using ShardForge.Admin;
 using ShardForge.Cli.Input;
 using ShardForge.Sql;
@@ -20,6 +21,18 @@ internal sealed class ScriptFile(Session session, InputText text, bool isSingle)
     /// <exception cref="InvalidDataException">The script cannot be run.</exception>
     public async Task CheckAsync(CancellationToken cancellationToken)
     {
+        try
+        {
+            await CheckItemsAsync(cancellationToken);
+        }
+        catch (DecoderFallbackException error)
+        {
+            throw text.Explain(error);
+        }
+    }
+
+    private async Task CheckItemsAsync(CancellationToken cancellationToken)
+    {
         using TextReader lines = text.Read();
         ScriptReader reader = new(new PlainLines(lines));
         bool hasStatements = false;
@@ -27,6 +40,13 @@ internal sealed class ScriptFile(Session session, InputText text, bool isSingle)
         {
             if (ScriptSession.FindFault(item) is { } fault)
                 throw new InvalidDataException(fault);
+            if (!text.IsNamed && item.Head is ["SET", "CLIENT_ENCODING", ..] && TextEncoding.FindDeclared(item.Text) is { } declared
+                && declared.CodePage != text.Encoding.CodePage)
+            {
+                throw new InvalidDataException($"Line {item.Line} changes the encoding from {text.Encoding.WebName} to {declared.WebName}. "
+                    + "A script has one encoding: split it, or name that with --encoding.");
+            }
+
             if (isSingle && item.Head is ["ROLLBACK" or "ABORT", ..] && !item.Head.Contains("TO", StringComparer.Ordinal))
                 throw new InvalidDataException($"Line {item.Line}: ROLLBACK would end the transaction of --single-transaction.");
             if (isSingle && hasStatements && IsConnect(item) && !reader.IsDump)

@@ -97,7 +97,7 @@ internal sealed class ScriptReader(ILineSource lines)
         _line++;
         string? line = await lines.ReadAsync(prompt, cancellationToken);
         if (line?.Contains('\0') == true)
-            throw new InvalidDataException($"Line {_line} has a zero byte: the input is no text, or its encoding is not known.");
+            throw new InvalidDataException($"Line {_line} has a zero byte: the input is no text, or needs --encoding.");
         return line is not null && lines.IsInteractive ? $"{line}\n" : line;
     }
 }

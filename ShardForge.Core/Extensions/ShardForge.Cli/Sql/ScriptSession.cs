@@ -50,9 +50,10 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
         }
 
         long begun = Stopwatch.GetTimestamp();
-        await writer.WriteAsync(
-            statement.ReadsStdin ? _sql.CopyFromAsync(statement.Text, reader.ReadDataAsync(cancellationToken), cancellationToken)
-            : _sql.RunAsync(statement.Text, cancellationToken), cancellationToken);
+        await (statement.ReadsStdin
+            ? writer.WriteAsync(
+                _sql.CopyFromAsync(statement.Text, reader.ReadDataAsync(cancellationToken), cancellationToken), cancellationToken)
+            : writer.RunAsync(_sql, statement.Text, statement.IsCopy, cancellationToken));
         if (_showsTime)
             await session.TellAsync($"{Stopwatch.GetElapsedTime(begun).TotalMilliseconds:0.0} ms");
         return true;

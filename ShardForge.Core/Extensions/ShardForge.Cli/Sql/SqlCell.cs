@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Globalization;
 using System.Text;
 using System.Text.Json;
@@ -7,8 +8,27 @@ namespace ShardForge.Cli.Sql;
 /// <summary>Formats result values for display.</summary>
 internal static class SqlCell
 {
+    private static readonly SearchValues<char> s_escaped = SearchValues.Create("\b\t\n\v\f\r\\");
+
+    /// <summary>Formats a value for programs, as the text format of COPY does.</summary>
+    public static string ToCopyText(string? value)
+    {
+        if (value is null || !value.AsSpan().ContainsAny(s_escaped))
+            return value ?? "\\N";
+        StringBuilder text = new(value.Length + 8);
+        foreach (char letter in value)
+        {
+            if (s_escaped.Contains(letter))
+                text.Append('\\');
+            text.Append(letter is >= '\b' and <= '\r' ? "btnvfr"[letter - '\b'] : letter);
+        }
+
+        return text.ToString();
+    }
+
     /// <summary>
-    /// Formats a value for one line. Line breaks, tabs and control characters are escaped as <c>\n</c>, <c>\t</c> or <c>\u001b</c>.
+    /// Formats a value for people, in one line. Line breaks, tabs and control characters are escaped as <c>\n</c>, <c>\t</c> or
+    /// <c>\u001b</c>. The joiners, which are part of Persian words and of emoji, are kept.
     /// </summary>
     public static string Show(string? value)
     {
@@ -18,7 +38,7 @@ internal static class SqlCell
         for (int i = 0; i < value.Length; i++)
         {
             if (char.GetUnicodeCategory(value[i]) is not (UnicodeCategory.Control or UnicodeCategory.Format or UnicodeCategory.LineSeparator
-                or UnicodeCategory.ParagraphSeparator))
+                or UnicodeCategory.ParagraphSeparator) || value[i] is '\u200C' or '\u200D')
             {
                 shown?.Append(value[i]);
                 continue;

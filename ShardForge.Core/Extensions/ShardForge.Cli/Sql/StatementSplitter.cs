@@ -209,6 +209,8 @@ internal sealed record ScriptItem(string Text, int Line)
     /// <summary>Whether the statement is <c>COPY … FROM STDIN</c>, whose data is in the following lines.</summary>
     public bool ReadsStdin { get; init; }
 
+    public bool IsCopy => Head is ["COPY", ..];
+
     public bool IsCommit => Head is ["COMMIT" or "END", ..] and not [_, "PREPARED", ..];
 
     /// <summary>The name and the arguments of a command.</summary>

@@ -29,7 +29,7 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
     private ICopyChannel Channel => session.CopyChannel
         ?? throw new SqlException(SqlState.FeatureNotSupported, "COPY without a stream for its data is not supported")
         {
-            Hint = "Use ShardForgeConnection.CopyFromAsync or CopyToAsync, or a PostgreSQL client.",
+            Hint = "Use ShardForgeConnection.CopyFromAsync or CopyToAsync, a PostgreSQL client, or shardforge sql without --json.",
         };
 
     public async ValueTask<StatementResult> RunAsync(CancellationToken cancellationToken)
