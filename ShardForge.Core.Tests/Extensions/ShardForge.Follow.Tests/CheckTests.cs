@@ -54,11 +54,12 @@ public sealed class CheckTests() : FollowTest("18", Servers.Node)
             create role mover login; create table t (id serial primary key); insert into t values (1);
             alter table t enable row level security
             """);
-        await Target.RunAsync("create table t (id serial primary key)");
+        await Target.RunAsync("create table t (id serial primary key); alter table t enable row level security");
         Source = admin with { User = "mover" };
         Assert.That(await ProblemsOfAsync(() => Follow().CatchUpAsync(Token)), Does.Contain("REPLICATION").And.Contain("CREATE")
             .And.Contain("must own public.t").And.Contain("may not read public.t_id_seq").And.Contain("BYPASSRLS"));
         await admin.RunAsync($"alter role mover replication; grant create on database {admin.Name} to mover; alter table t owner to mover");
+        await Target.RunAsync("create role mover");
         await CatchUpAsync();
         await Follow().FinishAsync(cancellationToken: Token);
         Assert.That(await Source.ListLeftoversAsync(), Is.Empty);
@@ -72,7 +73,7 @@ public sealed class CheckTests() : FollowTest("18", Servers.Node)
         await Target.RunAsync("create table t (card text, name text, id int primary key); insert into t values (null, 'own', 2)");
         Assert.That(await ProblemsOfAsync(() => Follow().CatchUpAsync(Token)),
             Does.Contain("public.t has rows of its own").And.Not.Contain("versions"));
-        await Follow(overwrite: true).CatchUpAsync(Token);
+        await Follow(overwrite: true, accept: true).CatchUpAsync(Token);
 
         await OnBothAsync("insert into versions values ('2')");
         await Source.RunAsync("insert into t values (3, 'c', '08:00:2b:01:02:03:04:05')");

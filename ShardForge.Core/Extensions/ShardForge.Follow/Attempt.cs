@@ -16,6 +16,7 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     private static readonly TimeSpan s_beat = TimeSpan.FromSeconds(2);
 
     private readonly Lock _asking = new();
+    private readonly List<string> _remarks = [];
     private Task _asked = Task.CompletedTask;
     private DatabaseSchema _targetSchema = new();
     private TimeSpan _pause = s_beat;
@@ -39,6 +40,9 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     public DatabaseSchema? SourceSchema { get; private set; }
 
     public List<FollowedTable> Tables { get; private set; } = [];
+
+    /// <summary>The unlogged tables, which only the finish copies.</summary>
+    public List<FollowedTable> Unlogged { get; private set; } = [];
 
     public Sequences Sequences => field ??= new(SourceSchema!, _targetSchema);
 
@@ -99,7 +103,9 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
         (SourceSchema, _targetSchema) = (await ours, await theirs);
         foreach (string misfit in SchemaComparison.FindMisfits(SourceSchema, _targetSchema))
             findings.Problem(misfit);
-        Tables = [.. SourceSchema.Tables.Where(table => _targetSchema.Find(table) is not null)
+        (Tables, Unlogged) = (Pair(SourceSchema.Tables), Pair(SourceSchema.WithRows.Where(static table => !table.IsLogged)));
+
+        List<FollowedTable> Pair(IEnumerable<Relation> tables) => [.. tables.Where(table => _targetSchema.Find(table) is not null)
             .Select(table => new FollowedTable(table, _targetSchema.Find(table)!))];
     }
 
@@ -125,7 +131,7 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
         Findings misfits = new(acceptsDifferences: false);
         await ReadSchemasAsync(misfits);
         await Prerequisites.CheckTablesAsync(source, SourceSchema!, findings);
-        bool needsDump = !hasRows && Tables.Count == 0;
+        bool needsDump = !hasRows && Tables.Count + Unlogged.Count == 0;
         if (needsDump && !await SchemaDump.LoadAsync(source, target, options, findings, cancellationToken))
             return;
         if (needsDump)
@@ -134,15 +140,34 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
             findings.Problem(misfit);
         if (!needsDump)
         {
-            foreach (string lack in FindUnmatchedDdl([]).Except(misfits.ToCheck().Problems))
-                findings.Note(lack);
+            // The settings have been checked as they were carried. The stream back moves nothing, so the old database may lack objects.
+            foreach (string lack in FindUnmatchedDdl(SourceSchema!.Objects.Where(static entry => DatabaseSettings.IsOwn(entry.Key))
+                .ToDictionary(static entry => entry.Key, static entry => new AgreedObject(entry.Value, Target: null)))
+                .Except(misfits.ToCheck().Problems))
+            {
+                (hasRows ? findings.Note : (Action<string>)findings.Difference)(lack);
+            }
         }
 
+        Report(hasRows ? await Omissions.FindSideEffectsAsync(target)
+            : await Omissions.FindAsync(source, target, SourceSchema!, samplesWords: findings.MayBeAccepted), [], findings);
         if (hasRows)
             return;
-        await Prerequisites.CheckOmissionsAsync(source, target, SourceSchema!, findings);
-        if (!needsDump && !findings.HasProblems)
-            await CheckRowsAsync(Tables, findings);
+        foreach (FollowedTable table in Unlogged)
+            findings.Note($"The unlogged table {table.Source.Name} is copied at the finish, while the source refuses writes.");
+        foreach (string name in await source.ListAsync($"select pubname from pg_publication where pubname !~ '^{FollowState.Schema}'"))
+            findings.Note($"The publication {name} and its subscribers stay with the source.");
+        if (!needsDump && findings.MayBeAccepted)
+            await CheckRowsAsync([.. Tables, .. Unlogged], findings);
+    }
+
+    /// <summary>Checks what the source or the target has gained since the start, and what the user has not accepted then.</summary>
+    public async Task CheckOmissionsAgainAsync(Findings findings)
+    {
+        await target.ExecuteAsync(Begin);
+        Report(await Omissions.FindAsync(source, target, SourceSchema!, samplesWords: findings.MayBeAccepted),
+            await FollowState.ReadObjectsAsync(target), findings);
+        await target.ExecuteAsync("rollback");
     }
 
     /// <summary>Commits the transaction of <see cref="CheckStartAsync"/> with a new state.</summary>
@@ -176,6 +201,8 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
                 && !mustCopy(table.Source))
             {
                 table.CopiedAt = before.CopiedAt;
+                if (table.CopiedAt is not null && table.Source.File.HidesConversionSince(before.File))
+                    _remarks.Add(Remarks.Rewritten(table.Source));
             }
         }
 
@@ -217,9 +244,14 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
         _hasCopied = true;
     }
 
+    /// <summary>Copies the unlogged tables. The source must refuse writes.</summary>
+    public Task CopyUnloggedAsync() =>
+        Unlogged.Count == 0 ? Task.CompletedTask : new TableCopy(this, options, snapshot: null, Unlogged).RunAsync(cancellationToken);
+
     /// <summary>Compares both sides as of the same commit, up to which it applies the changes.</summary>
+    /// <param name="tables">The tables to compare.</param>
     /// <param name="releasesTarget">Whether the attempt's session ends before the rows are read, so that a follower can go on.</param>
-    public async Task<IReadOnlyList<TableComparison>> CompareAsync(bool releasesTarget)
+    public async Task<IReadOnlyList<TableComparison>> CompareAsync(List<FollowedTable> tables, bool releasesTarget)
     {
         options.Log?.Invoke("Taking a snapshot, once the source's open transactions have ended.");
 
@@ -236,22 +268,38 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
             throw new RestartException();
         if (releasesTarget)
             await target.DisposeAsync();
-        return await RowComparison.RunAsync(this, options.Jobs, snapshot.Name, copy, cancellationToken);
+        return await RowComparison.RunAsync(this, tables, options.Jobs, snapshot.Name, copy, cancellationToken);
     }
 
     /// <summary>After a migration of the target, copies the tables anew in which it has repeated what the stream had brought.</summary>
     public async Task RepairAfterMigrationAsync()
     {
+        if (State.Fingerprint == _targetSchema.Fingerprint)
+            return;
+        options.Log?.Invoke("The target's schema has changed. Comparing the rows, which a migration may have changed too.");
+        await RepairAsync(Tables);
+    }
+
+    /// <summary>Copies the tables anew whose values a rewrite at the source has converted without showing it.</summary>
+    public async Task RepairAfterRewritesAsync()
+    {
+        Dictionary<string, AgreedObject> agreed = await FollowState.ReadObjectsAsync(target);
+        if (Tables.FindAll(table => agreed.ContainsKey(Remarks.Rewritten(table.Source))) is not [_, ..] rewritten)
+            return;
+        options.Log?.Invoke($"Comparing the rows of {rewritten.Count:N0} tables that the source has rewritten or truncated.");
+        await RepairAsync(rewritten);
+    }
+
+    private async Task RepairAsync(List<FollowedTable> tables)
+    {
         HashSet<FollowedTable> diverged = [];
-        if (State.Fingerprint != _targetSchema.Fingerprint)
-            options.Log?.Invoke("The target's schema has changed. Comparing the rows, which a migration may have changed too.");
-        while (State.Fingerprint != _targetSchema.Fingerprint)
+        for (bool isCompared = false; !isCompared;)
         {
             try
             {
-                foreach (TableComparison different in (await CompareAsync(releasesTarget: false)).Where(static table => !table.IsEqual))
+                foreach (TableComparison different in (await CompareAsync(tables, releasesTarget: false)).Where(static one => !one.IsEqual))
                     Tables.Find(table => table.Source.Name == different.Table)!.CopiedAt = null;
-                State = State with { Fingerprint = _targetSchema.Fingerprint };
+                (State, isCompared) = (State with { Fingerprint = _targetSchema.Fingerprint }, true);
             }
             catch (DivergenceException error) when (diverged.Add(error.Table))
             {
@@ -343,6 +391,15 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     private IEnumerable<string> FindUnmatchedDdl(Dictionary<string, AgreedObject> agreed) =>
         SchemaComparison.FindUnmatchedDdl(SourceSchema!, _targetSchema, agreed, ignoresPrivileges: options.NoOwner);
 
+    private void Report(List<Omission> omissions, Dictionary<string, AgreedObject> agreed, Findings findings)
+    {
+        foreach (Omission omission in omissions.Where(each => !agreed.ContainsKey(Remarks.Accepted(each))))
+        {
+            findings.Difference(omission.Text);
+            _remarks.Add(Remarks.Accepted(omission));
+        }
+    }
+
     // Otherwise a TRUNCATE of today and a new default of next month would look like a conversion, and cause a new copy.
     private async Task NoteFilesAsync(DatabaseSchema now)
     {
@@ -353,6 +410,8 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
             await target.ExecuteAsync(Begin);
             await target.ExecuteAsync(
                 $"update {FollowState.Schema}.tables set file = $2 where source = $1", $"{known.Id}", $"{present.File}");
+            if (present.File.HidesConversionSince(known.File))
+                await FollowState.AddRemarkAsync(target, Remarks.Rewritten(known));
             await State.HoldAsync(target);
             await target.ExecuteAsync("commit");
             known.File = present.File;
@@ -372,6 +431,7 @@ internal sealed class Attempt(Link source, Link target, string owner, FollowOpti
     private async Task SaveAsync(Dictionary<string, AgreedObject> agreed, Dictionary<uint, StoredTable>? stored = null)
     {
         Dictionary<string, AgreedObject> now = SchemaComparison.Agree(SourceSchema!, _targetSchema, agreed);
+        _remarks.ForEach(remark => now[remark] = Remarks.Value);
         if (now.Count != agreed.Count || now.Except(agreed).Any())
             await FollowState.WriteObjectsAsync(target, now);
         if (stored?.Count != Tables.Count || Tables.Exists(table => stored.GetValueOrDefault(table.Source.Id)

@@ -68,7 +68,10 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
         {
             if ((await state.DescribeAsync(target)).Phase != FollowPhase.Following)
                 throw new FollowException("The target's tables are not yet those of one moment. To use them anyway, abandon with --force.");
-            await Sequences.AdvanceAsync(target, await DatabaseSchema.ReadAsync(target));
+            DatabaseSchema schema = await DatabaseSchema.ReadAsync(target);
+            foreach (Relation table in schema.WithRows.Where(static table => !table.IsLogged))
+                operation.Say($"No row of the unlogged table {table.Name} has arrived, as after a failover of PostgreSQL.");
+            await Sequences.AdvanceAsync(target, schema);
             await target.ExecuteAsync(Attempt.Begin);
             await OpenTargetAsync(target);
             await (state with { Stage = Stage.Finished }).CommitAsync(target);
@@ -88,6 +91,14 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
         Findings findings = new(operation.Options.AcceptDifferences);
         await Prerequisites.CheckReplicasAsync(attempt.Source, findings);
         operation.Require(findings, "Nothing was finished, because the source would go on taking changes.");
+        if (_writersStopped is null)
+        {
+            await attempt.CheckOmissionsAgainAsync(findings = new(operation.Options.AcceptDifferences));
+            operation.Require(findings, "Nothing was finished, because the target would differ from the source.");
+        }
+
+        TableFile[] compared = [.. attempt.SourceSchema!.Tables.Select(static table => table.File)];
+        await attempt.RepairAfterRewritesAsync();
         await using ChangeStream stream = new(attempt, end: null, attempt.CancellationToken);
         Attempt? reverse = options.Reverse ? await PrepareReverseAsync(attempt) : null;
         await attempt.CatchUpWithViewsAsync(stream);
@@ -99,7 +110,7 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
         {
             long count = stream.Count;
             await Task.Delay(s_quiet, CancellationToken);
-            bool hasWriters = await attempt.Publisher.HasWritersAsync(attempt.SourceSchema!.Tables);
+            bool hasWriters = await attempt.Publisher.HasWritersAsync(attempt.SourceSchema.WithRows);
             await attempt.CatchUpAsync(stream);
             if (!hasWriters && stream.Count == count)
                 break;
@@ -114,7 +125,9 @@ internal sealed class Cutover(Operation operation, FinishOptions options)
 
         // A change that is applied after the slot of the stream back was created would be sent home again.
         await stream.StopAsync();
-        await attempt.RequireSameSchemaAsync();
+        if ((await attempt.RequireSameSchemaAsync()).Tables.Where((table, at) => table.File.HidesConversionSince(compared[at])).Any())
+            throw new RestartException();
+        await attempt.CopyUnloggedAsync();
         await attempt.Sequences.SetAsync(attempt.Source, attempt.Target);
         if (reverse is not null)
             await reverse.AdoptAsync();

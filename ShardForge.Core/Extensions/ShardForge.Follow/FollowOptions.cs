@@ -25,7 +25,9 @@ public sealed class FollowOptions
     /// <summary>Whether the first copy of a table may delete rows that only the target has. By default the check fails.</summary>
     public bool Overwrite { get; init; }
 
-    /// <summary>Whether to go on although the target lacks objects other than tables and columns, such as a function or an index.</summary>
+    /// <summary>
+    /// Whether to go on despite the differences that the check names, such as a missing function, another collation or other stems.
+    /// </summary>
     public bool AcceptDifferences { get; init; }
 
     /// <summary>The tables whose rows are copied anew, as <c>name</c> or <c>schema.name</c>. <c>*</c> stands for all tables.</summary>

@@ -95,6 +95,10 @@ internal sealed record FollowState(string Name, Stage Stage, string Owner, Npgsq
     public static Task WriteObjectsAsync(Link target, Dictionary<string, AgreedObject> objects) =>
         ReplaceAsync(target, "objects", [.. objects.Select(static entry => new[] { entry.Key, entry.Value.Source, entry.Value.Target })]);
 
+    /// <summary>Stores one of the <see cref="Remarks"/>, in the open transaction.</summary>
+    public static Task AddRemarkAsync(Link target, string remark) =>
+        target.ExecuteAsync($"insert into {Schema}.objects values ($1, '', null) on conflict do nothing", remark);
+
     /// <summary>Replaces all rows of one of the schema's tables, in the open transaction.</summary>
     private static async Task ReplaceAsync(Link target, string table, string?[][] rows)
     {
@@ -139,9 +143,10 @@ internal sealed record FollowState(string Name, Stage Stage, string Owner, Npgsq
     }
 
     /// <summary>Commits the open transaction, which has copied a table, if the attempt still owns the target.</summary>
-    public async Task CommitCopyAsync(Link target, Relation table, NpgsqlLogSequenceNumber position)
+    public async Task CommitCopyAsync(Link target, Relation table, NpgsqlLogSequenceNumber? position)
     {
-        await target.ExecuteAsync($"update {Schema}.tables set lsn = $2 where source = $1", $"{table.Id}", $"{position}");
+        if (position is not null)
+            await target.ExecuteAsync($"update {Schema}.tables set lsn = $2 where source = $1", $"{table.Id}", $"{position}");
         await HoldAsync(target);
         await target.ExecuteAsync("commit");
     }

@@ -147,13 +147,16 @@ public sealed class Follower
             Findings findings = new(acceptsDifferences: false);
             await attempt.ReadSchemasAsync(findings);
             operation.Require(findings, "The rows cannot be compared, because the tables differ.");
-            return await RowComparison.RunAsync(attempt, operation.Options.Jobs, await attempt.Source.ExportSnapshotAsync(),
-                await attempt.Target.ExportSnapshotAsync(), attempt.CancellationToken);
+            return await RowComparison.RunAsync(attempt, [.. attempt.Tables, .. attempt.Unlogged], operation.Options.Jobs,
+                await attempt.Source.ExportSnapshotAsync(), await attempt.Target.ExportSnapshotAsync(), attempt.CancellationToken);
         }
 
         await Cutover.RequireCopiedAsync(attempt.Target);
-        return await operation.PrepareAsync(attempt, yields: false) ? await attempt.CompareAsync(releasesTarget: true)
-            : throw new RestartException();
+        if (!await operation.PrepareAsync(attempt, yields: false))
+            throw new RestartException();
+        foreach (FollowedTable table in attempt.Unlogged)
+            operation.Say($"The unlogged table {table.Source.Name} is not compared, because it is copied at the finish.");
+        return await attempt.CompareAsync(attempt.Tables, releasesTarget: true);
     }
 
     private static async Task<bool> FollowAsync(Operation operation, Attempt attempt, bool isEndless)
@@ -183,6 +186,7 @@ public sealed class Follower
         {
             attempt.State = state;
             await attempt.CheckResumeAsync(findings, static _ => false);
+            await attempt.CheckOmissionsAgainAsync(findings);
         }
         else
         {

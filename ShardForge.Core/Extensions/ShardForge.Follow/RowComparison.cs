@@ -19,10 +19,11 @@ internal static class RowComparison
     private delegate void RowAction(int bucket, UInt128 hash, ReadOnlySpan<byte> key);
 
     public static async Task<IReadOnlyList<TableComparison>> RunAsync(
-        Attempt attempt, int jobs, string sourceSnapshot, string targetSnapshot, CancellationToken cancellationToken)
+        Attempt attempt, List<FollowedTable> tables, int jobs, string sourceSnapshot, string targetSnapshot,
+        CancellationToken cancellationToken)
     {
         ConcurrentBag<TableComparison> results = [];
-        await Workers.ForEachAsync(attempt.Tables, jobs, token => attempt.OpenReaderAsync(attempt.Source.Endpoint, token),
+        await Workers.ForEachAsync(tables, jobs, token => attempt.OpenReaderAsync(attempt.Source.Endpoint, token),
             token => attempt.OpenReaderAsync(attempt.Target.Endpoint, token), async (table, source, target) =>
             {
                 if (!await attempt.TryBeginReadingAsync(source, sourceSnapshot, table.Source))

@@ -43,7 +43,7 @@ internal sealed partial class FollowCommands(ToolHost host)
     private readonly Option<bool> _overwrite = Flag("--overwrite", "Let the first copy delete the target's own rows.", isRecursive: true);
 
     private readonly Option<bool> _accept =
-        Flag("--accept-differences", "Go on although the target lacks objects other than tables and columns.", isRecursive: true);
+        Flag("--accept-differences", "Go on despite the differences that the check names, such as a missing index.", isRecursive: true);
 
     private readonly Option<string[]> _recopy = new("--recopy") { Description = "Copy a table anew, or '*' for all.", HelpName = "table" };
 

@@ -5,7 +5,8 @@ using ShardForge.Follow.Schemas;
 namespace ShardForge.Follow.Changes;
 
 /// <summary>Copies tables from one snapshot in parallel. Each commits by itself, with the position of that snapshot.</summary>
-internal sealed class TableCopy(Attempt attempt, FollowOptions options, SlotSnapshot snapshot, List<FollowedTable> tables)
+/// <remarks>There is no snapshot for the unlogged tables, which are copied while the source refuses writes.</remarks>
+internal sealed class TableCopy(Attempt attempt, FollowOptions options, SlotSnapshot? snapshot, List<FollowedTable> tables)
 {
     private readonly long _rowsExpected = tables.Sum(static table => table.Source.RowsExpected);
     private long _rows;
@@ -36,7 +37,7 @@ internal sealed class TableCopy(Attempt attempt, FollowOptions options, SlotSnap
             await CopyAsync([.. some], isAlone: some.Key, cancellationToken);
         }
 
-        if (tables.Find(static table => table.CopiedAt is null) is { } left)
+        if (snapshot is not null && tables.Find(static table => table.CopiedAt is null) is { } left)
             throw new RestartException($"The source has rewritten {left.Source.Name} before its copy. Taking a newer snapshot.");
     }
 
@@ -50,7 +51,11 @@ internal sealed class TableCopy(Attempt attempt, FollowOptions options, SlotSnap
         long rows = 0;
         try
         {
-            if (!await attempt.TryBeginReadingAsync(source, snapshot.Name, table.Source))
+            if (snapshot is null)
+            {
+                await source.ExecuteAsync("begin");
+            }
+            else if (!await attempt.TryBeginReadingAsync(source, snapshot.Name, table.Source))
             {
                 await source.ExecuteAsync("commit");
                 return;
@@ -74,7 +79,7 @@ internal sealed class TableCopy(Attempt attempt, FollowOptions options, SlotSnap
             foreach (string check in checks)
                 await target.ExecuteAsync(check);
             await source.ExecuteAsync("commit");
-            await attempt.State.CommitCopyAsync(target, table.Source, snapshot.Position);
+            await attempt.State.CommitCopyAsync(target, table.Source, snapshot?.Position);
         }
         catch (ServerException refusal) when (_copied > 0 && refusal.Endpoint == source.Endpoint
             && refusal.SqlState is PostgresErrorCodes.InvalidParameterValue or PostgresErrorCodes.UndefinedObject)
@@ -86,7 +91,7 @@ internal sealed class TableCopy(Attempt attempt, FollowOptions options, SlotSnap
             throw new FollowException($"The table {table.Source.Name} cannot be copied. {refusal.Message}", refusal);
         }
 
-        table.CopiedAt = snapshot.Position;
+        table.CopiedAt = snapshot?.Position;
         options.Log?.Invoke($"Copied {table.Source.Name}: {rows:N0} rows.");
         options.Progress?.Report(
             new CopyProgress(Interlocked.Increment(ref _copied), tables.Count, Interlocked.Read(ref _rows), _rowsExpected));

@@ -34,6 +34,9 @@ internal sealed record TableFile(string Number, string? Columns)
 
     public bool MayBeConvertedSince(TableFile before) => Number != before.Number && before.Columns is not null && Columns != before.Columns;
 
+    /// <summary>Whether the table was rewritten on a server that does not tell why.</summary>
+    public bool HidesConversionSince(TableFile before) => Number != before.Number && Columns is null;
+
     public override string ToString() => Columns is null ? Number : $"{Number}/{Columns}";
 }
 
@@ -113,6 +116,9 @@ internal sealed class DatabaseSchema
 
     /// <summary>The tables that have rows of their own and can be published.</summary>
     public List<Relation> Tables { get; private set; } = [];
+
+    /// <summary>Those and the unlogged tables, whose changes no stream has.</summary>
+    public IEnumerable<Relation> WithRows => All.Where(static relation => relation.Kind == 'r');
 
     public IEnumerable<Relation> All => _byName.Values;
 

@@ -52,7 +52,9 @@ internal sealed partial class DatabaseSettings
             string what = Describe(role, name), holder = role == Public ? "" : $"role {Link.Quote(role)} in ";
             if (theirs._values.TryGetValue((role, name), out string? own))
             {
-                if (own != value)
+                if (own != value && s_meaningful.Contains(name))
+                    findings.Difference($"The target has its own value of the {what}, which is not the source's. Reset it there.");
+                else if (own != value)
                     findings.Note($"The target keeps its own value of the {what}, which is not the source's.");
             }
             else if (role != Public && !roles.Contains(role))
@@ -80,11 +82,15 @@ internal sealed partial class DatabaseSettings
             if (noOwner)
                 findings.Note($"The database's privileges are not carried with --no-owner. The source has: {statement}");
             else if (role != Public && !roles.Contains(role))
-                findings.Note($"The target lacks the role {role}, and so does without: {statement}");
+                findings.Difference($"The target lacks the role {role} for \"{statement}\". Create it, or pass --no-owner.");
             else if (await target.TryAsync(() => target.ExecuteAsync(statement)) is { } refusal)
                 findings.Difference($"The target refuses \"{statement}\": {refusal.Reason}");
         }
     }
+
+    /// <summary>Whether an object's name is one of those that <see cref="AddTo"/> gives.</summary>
+    public static bool IsOwn(string name) =>
+        name.StartsWith("setting ", StringComparison.Ordinal) || name.EndsWith(" on the database", StringComparison.Ordinal);
 
     /// <summary>Adds each setting and privilege as an object, so that a later change is noticed like any DDL.</summary>
     public void AddTo(Definitions definitions)

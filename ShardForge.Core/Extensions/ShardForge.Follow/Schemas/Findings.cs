@@ -3,9 +3,14 @@ namespace ShardForge.Follow.Schemas;
 /// <summary>What a check has found so far.</summary>
 internal sealed class Findings(bool acceptsDifferences)
 {
+    private const string Consent = "To go on regardless, pass --accept-differences.";
+
     private readonly List<string> _problems = [], _differences = [], _notes = [];
 
     public bool HasProblems => _problems.Count > 0 || (_differences.Count > 0 && !acceptsDifferences);
+
+    /// <summary>Whether there are only differences, so that the checks which need readable, matching tables can run.</summary>
+    public bool MayBeAccepted => _problems.Count == 0;
 
     /// <summary>Adds something that makes following impossible or unsafe.</summary>
     public void Problem(string text) => _problems.Add(text);
@@ -17,5 +22,6 @@ internal sealed class Findings(bool acceptsDifferences)
 
     public FollowCheck ToCheck() => acceptsDifferences
         ? new([.. _problems.Distinct()], [.. _differences.Concat(_notes).Distinct()])
-        : new([.. _problems.Concat(_differences).Distinct()], [.. _notes.Distinct()]);
+        : new([.. _problems.Concat(_differences.Select(static text => $"{text.TrimEnd('.')}. {Consent}")).Distinct()],
+            [.. _notes.Distinct()]);
 }

@@ -3,7 +3,7 @@ using ShardForge.Follow.Connections;
 
 namespace ShardForge.Follow.Schemas;
 
-/// <summary>The settings and privileges that following needs, and what it cannot carry. Nothing here changes a database.</summary>
+/// <summary>The settings and privileges that following needs. Nothing here changes a database.</summary>
 internal static class Prerequisites
 {
     private const int RowsComparedMax = 1_000;
@@ -58,7 +58,7 @@ internal static class Prerequisites
     {
         foreach (string problem in SchemaComparison.FindUnpublishable(schema))
             findings.Problem(problem);
-        Dictionary<string, Relation> carried = schema.Tables.Concat(schema.All.Where(static relation => relation.Kind is 'S' or 'p'))
+        Dictionary<string, Relation> carried = schema.WithRows.Concat(schema.All.Where(static relation => relation.Kind is 'S' or 'p'))
             .ToDictionary(static relation => $"{relation.Id}");
         foreach (string?[] row in await source.QueryAsync("""
             select oid, current_user, has_table_privilege(oid, 'select') and has_schema_privilege(relnamespace, 'usage'),
@@ -71,7 +71,8 @@ internal static class Prerequisites
             if (row[2] != "t" && relation.Kind != 'p')
                 findings.Problem($"The role {row[1]} may not read {relation.Name} at the source. Grant it SELECT, and schema USAGE.");
             if (row[3] != "t")
-                findings.Problem($"The role {row[1]} must own {relation.Name} to publish it. Make it a member of the owner.");
+                findings.Problem($"The role {row[1]} must own {relation.Name} to {(relation.IsLogged ? "publish" : "close")} it. "
+                    + "Make it a member of the owner.");
             if (row[4] == "t" && relation.Kind != 'p')
                 findings.Problem($"Row-level security hides rows of {relation.Name} from the role {row[1]}. Give it BYPASSRLS.");
         }
@@ -88,26 +89,6 @@ internal static class Prerequisites
 
         if (await FollowState.ReadAsync(source) is { Stage: Stage.Active })
             findings.Difference("The source follows another database, whose changes would be lost. Finish or abandon that first.");
-    }
-
-    /// <summary>Lists what the user should know before the first copy.</summary>
-    public static async Task CheckOmissionsAsync(Link source, Link target, DatabaseSchema schema, Findings findings)
-    {
-        if (await source.ExistsAsync("select from pg_largeobject_metadata"))
-            findings.Difference("The source has large objects, which are not carried. Store them as bytea.");
-        foreach (Relation table in schema.All.Where(static relation => relation is { Kind: 'r', IsLogged: false }))
-            findings.Note($"The rows of the unlogged table {table.Name} are not carried.");
-        foreach (string trigger in await target.ListAsync(
-            "select tgname || ' of ' || tgrelid::regclass::text from pg_trigger where tgenabled in ('A', 'R') and not tgisinternal"))
-        {
-            findings.Note($"The target's trigger {trigger} is enabled for replicas, so it fires for the rows that are carried.");
-        }
-
-        const string Collation = "select case when datcollate ~ '^(C|POSIX)($|[.])' then 'C' else datcollate end from pg_database "
-            + "where datname = current_database()";
-        (string? ours, string? theirs) = (await source.ScalarAsync(Collation), await target.ScalarAsync(Collation));
-        if (ours != theirs)
-            findings.Note($"Text sorts by the collation {ours} at the source, and by {theirs} at the target.");
     }
 
     /// <summary>Whether a copy would delete rows that only the target has. Migrations may have put some on both sides.</summary>

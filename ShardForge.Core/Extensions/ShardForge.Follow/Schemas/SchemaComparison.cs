@@ -9,7 +9,7 @@ internal static class SchemaComparison
     /// <summary>Lists the tables and columns that the target lacks or has in another way.</summary>
     public static IEnumerable<string> FindMisfits(DatabaseSchema source, DatabaseSchema target)
     {
-        foreach (Relation table in source.Tables)
+        foreach (Relation table in source.WithRows)
         {
             if (target.Find(table) is not { } twin)
             {
@@ -86,9 +86,10 @@ internal static class SchemaComparison
     /// <summary>Notes what agrees now. What only the target has changed keeps its old form, since the source may follow.</summary>
     public static Dictionary<string, AgreedObject> Agree(
         DatabaseSchema source, DatabaseSchema target, Dictionary<string, AgreedObject> agreed) =>
-        source.Objects.ToDictionary(static entry => entry.Key, entry =>
-            agreed.TryGetValue(entry.Key, out AgreedObject before) && before.Source == entry.Value ? before
-            : new AgreedObject(entry.Value, target.Objects.GetValueOrDefault(entry.Key)));
+        source.Objects.Select(entry => KeyValuePair.Create(entry.Key,
+                agreed.TryGetValue(entry.Key, out AgreedObject before) && before.Source == entry.Value ? before
+                : new AgreedObject(entry.Value, target.Objects.GetValueOrDefault(entry.Key))))
+            .Concat(agreed.Where(static entry => Remarks.IsRemark(entry.Key))).ToDictionary();
 
     /// <summary>Whether the rows that were carried for an earlier shape of a table are still the source's.</summary>
     /// <remarks>

@@ -38,10 +38,14 @@ internal static class SchemaDump
                 else
                     findings.Difference($"The target lacks the role {role}. Create it (pg_dumpall --roles-only), or pass --no-owner.");
             }
-            else if (refusal.SqlState is PostgresErrorCodes.DuplicateObject or PostgresErrorCodes.DuplicateSchema
-                or PostgresErrorCodes.DuplicateFunction or PostgresErrorCodes.DuplicateTable)
+            else if (refusal.SqlState == PostgresErrorCodes.DuplicateSchema)
             {
-                findings.Note($"The target keeps its own object instead of: {head}");
+                findings.Note($"The target keeps its own schema instead of: {head}");
+            }
+            else if (refusal.SqlState is PostgresErrorCodes.DuplicateObject or PostgresErrorCodes.DuplicateFunction
+                or PostgresErrorCodes.DuplicateTable)
+            {
+                findings.Difference($"The target has an object of its own in the place of \"{head}\". Drop it there.");
             }
             else if (refusal.Reason.StartsWith("22023: unrecognized parameter", StringComparison.Ordinal) && statement.Head[0] == "ALTER")
             {
