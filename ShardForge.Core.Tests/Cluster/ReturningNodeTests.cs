@@ -41,32 +41,6 @@ public sealed class ReturningNodeTests
         Assert.That(GroupOn(cluster, 2).Log.Stored.Generation, Is.EqualTo(2));
     }
 
-    [Test]
-    public async Task R240_An_upgraded_node_pins_the_log_of_an_old_leader_while_it_catches_up()
-    {
-        int upgraded = -1;
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(Calm with
-        {
-            Durable = true,
-            ShardCount = 1,
-            Configure = (node, config) => node == upgraded ? config : config with { SupportedFeatureLevel = FeatureLevels.Release05 },
-        });
-        await UntilServedAsync(() => cluster[0].PutAsync(Bytes("key"), Bytes("value")).AsTask());
-        int leader = cluster.LeaderOf(Bytes("key"));
-        upgraded = (leader + 1) % cluster.Count;
-        await cluster.StopAsync(upgraded);
-        for (int i = 0; i < 4; i++)
-            await UntilServedAsync(() => cluster[leader].PutAsync(Bytes("key"), new byte[Megabyte]).AsTask());
-        Assert.That(IsPinned(), Is.False);
-
-        await cluster.RestartAsync(upgraded);
-        await UntilAsync(IsPinned, Patience, "the log is pinned");
-        await UntilAsync(() => !IsPinned(), Patience, "the pin has ended");
-
-        bool IsPinned() => Enumerable.Range(0, cluster.Count)
-            .Any(node => node != upgraded && GroupOn(cluster, node).Retention.Pins.Lowest(LogPinKind.Local) != long.MaxValue);
-    }
-
     private static RaftGroup GroupOn(ShardForgeTestCluster cluster, int node) => (RaftGroup)cluster[node].Node.FindGroup(new(1))!;
 
     /// <summary>Writes, and waits until the entries have left the node logs of the first two nodes.</summary>

@@ -48,19 +48,6 @@ internal sealed class ApplyBacklogTests
     }
 
     [Test]
-    public async Task A_slow_follower_of_a_leader_that_retains_no_log_accepts_every_entry()
-    {
-        await using DotNextHarness group = await DotNextHarness.CreateAsync(3, preferredLeader: 0,
-            DotNextHarness.CreateOptions() with { UnappliedBytesMax = Megabyte / 4, ResumesSnapshots = static _ => false });
-        int leader = await group.WaitForLeaderAsync(), slow = (leader + 1) % 3;
-        using Brake brake = new(group.Machine(slow));
-        LogIndex last = await WriteAsync(group, 8 * Megabyte, leader);
-        await group.WaitUntilAsync(() => group.Log(slow).LastIndex == last, "all of it in the log of the slow one");
-        brake.Dispose();
-        await group.WaitForAppliedAsync(last, slow);
-    }
-
-    [Test]
     public async Task A_group_that_needs_the_slow_follower_proceeds_at_its_pace()
     {
         await using DotNextHarness group = await CreateAsync(unappliedBytesMax: Megabyte / 4);

@@ -197,26 +197,6 @@ internal sealed class RaftCatchUpTests
         Assert.That(group.Machine(1 - sender).SnapshotsWritten, Is.Positive);
     }
 
-    [Test]
-    public async Task R42_An_older_follower_gets_no_new_message_and_a_new_snapshot_after_an_election()
-    {
-        await using DotNextHarness group = await CreateWithSnapshotAsync(resumes: false);
-        Func<string, string, ReadOnlyMemory<byte>, ValueTask> hold = group.Hub.Before!;
-        int unknown = 0;
-        group.Hub.Before = (from, to, message) =>
-        {
-            if (RaftMessage.TryReadHeader(message.Span, out RaftHeader header) && header.Term == default)
-                Interlocked.Increment(ref unknown);
-            return hold(from, to, message);
-        };
-        await ChangeLeaderAsync(group);
-        await group.WaitUntilAsync(() => group.Machine(0).SnapshotsWritten > 0 && group.Machine(1).SnapshotsWritten > 0, "a second one");
-
-        _isHolding = false;
-        await group.WaitForAppliedAsync(await group.WriteAsync("more"), Away);
-        Assert.That(Volatile.Read(ref unknown), Is.Zero);
-    }
-
     [Category("Slow")]
     [Test]
     public async Task R242_A_snapshot_resumes_after_its_link_was_broken_for_a_long_time()
@@ -258,7 +238,7 @@ internal sealed class RaftCatchUpTests
         bool IsDelaying() => present.Any(static replica => replica.ProposalDelay > TimeSpan.Zero);
     }
 
-    private RaftNodeOptions CreateOptions(bool resumes = true) => DotNextHarness.CreateOptions() with
+    private RaftNodeOptions CreateOptions() => DotNextHarness.CreateOptions() with
     {
         ElectionTimeoutLower = TimeSpan.FromMilliseconds(300),
         ElectionTimeoutUpper = TimeSpan.FromMilliseconds(600),
@@ -266,12 +246,11 @@ internal sealed class RaftCatchUpTests
         AppendBytesMax = 200,
         SnapshotChunkBytes = 16,
         HasRoomFor = bytes => bytes <= Volatile.Read(ref _room),
-        ResumesSnapshots = _ => resumes,
     };
 
-    private async Task<DotNextHarness> CreateWithoutOneAsync(long shardBytes, bool resumes = true)
+    private async Task<DotNextHarness> CreateWithoutOneAsync(long shardBytes)
     {
-        DotNextHarness group = await DotNextHarness.CreateAsync(3, options: CreateOptions(resumes), start: false);
+        DotNextHarness group = await DotNextHarness.CreateAsync(3, options: CreateOptions(), start: false);
         group.ShardBytes = shardBytes;
         for (int replica = 0; replica < 3; replica++)
             await group.OpenAsync(replica, new RaftGroupOptions { IsNew = true, IsPreferredFirstLeader = replica == 0 });
@@ -280,9 +259,9 @@ internal sealed class RaftCatchUpTests
         return group;
     }
 
-    private async Task<DotNextHarness> CreateWithSnapshotAsync(bool resumes = true)
+    private async Task<DotNextHarness> CreateWithSnapshotAsync()
     {
-        DotNextHarness group = await CreateWithoutOneAsync(TinyShard, resumes);
+        DotNextHarness group = await CreateWithoutOneAsync(TinyShard);
         await WriteAndCompactAsync(group, 100);
         await group.WaitUntilAsync(() => RetainedFiles(group).Length == 0, "the retained logs to be given up");
         HoldChunks(group);

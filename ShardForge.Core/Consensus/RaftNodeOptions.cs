@@ -57,9 +57,6 @@ internal sealed record RaftNodeOptions
     /// <summary>How long both sides keep a partial snapshot while the link between them is broken.</summary>
     public TimeSpan SnapshotResumeTimeout { get; init; } = TimeSpan.FromMinutes(2);
 
-    /// <summary>Whether a connected node knows the messages with which a snapshot outlives a leadership (R242).</summary>
-    public Func<string, bool> ResumesSnapshots { get; init; } = static _ => true;
-
     /// <summary>Whether nothing is known to be wrong with a node's disks and with the link to it (R243).</summary>
     public Func<string, bool> IsSound { get; init; } = static _ => true;
 

@@ -50,9 +50,6 @@ internal static class FeatureLevels
     /// <summary>The messages of <c>pg_logical_emit_message</c>, which a stream of version 0.5 would leave out.</summary>
     public const int LogicalMessages = Release06;
 
-    /// <summary>A snapshot outlives its sender's leadership (R242). It is enough that the two nodes of a message support this.</summary>
-    public const int ResumedSnapshots = Release06;
-
     /// <summary>SSTables of format 3, with a partitioned index and the bounds of their timestamps. Snapshots carry them.</summary>
     public const int PartitionedTables = Release06;
 

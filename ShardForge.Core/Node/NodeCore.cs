@@ -247,7 +247,6 @@ internal sealed class NodeCore
             SnapshotBytesPerSecond = Config.MoveBytesPerSecond,
             FileSystem = Resources.Cold?.Objects is { } cold ? new ColdFileSystem(Location.Files, cold) : Location.Files,
             CanReadSnapshot = shard => CanReadSnapshot(shard),
-            ResumesSnapshots = node => Network.ConnectedHellos(node) is [.., { FeatureLevel: >= FeatureLevels.ResumedSnapshots }],
             IsSound = node => IsSound(node),
             Logger = Loggers.CreateLogger("ShardForge.Consensus"),
             Tasks = Tasks,

@@ -157,7 +157,8 @@ public sealed class ScheduleTests
                 comparison = await ShrinkAsync(reference, tally.Server, schedule, comparison);
                 Report($"-- Seed {seed} differs{(comparison.HasOtherData ? " in its data" : "")} on {tally.Nodes} node(s): "
                     + $"SHARDFORGE_SEED_LIST={seed} {(workloads.Length > 0 ? $"SHARDFORGE_WORKLOADS={string.Join(',', workloads)} " : "")}"
-                    + $"dotnet test ShardForge.Core.Tests --filter Name={TestContext.CurrentContext.Test.Name}\n{comparison}");
+                    + $"dotnet test ShardForge.Core.Tests/Projects/Sql "
+                    + $"--filter Name={TestContext.CurrentContext.Test.Name}\n{comparison}");
             }
         }
 

@@ -122,25 +122,6 @@ internal sealed class PartitionedTableTests
         Assert.That(EngineMarker.FindVersion(_files, s_directory), Is.EqualTo(1));
     }
 
-    [Test, Category("Slow")]
-    public async Task A_node_converts_its_SSTables_only_after_the_upgrade_is_finished()
-    {
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
-        {
-            DataDirectory = s_directory,
-            ShardCount = 1,
-            LocalAdministration = false,
-            InitialFeatureLevel = FeatureLevels.Release05,
-        }, new NodeEnvironment { FileSystem = _files, DiskReserveBytes = 0 }, CancellationToken.None);
-        await db.PutAsync(Key(1, 1), "value"u8.ToArray());
-        await db.Admin.CompactAsync();
-        string engine = Path.Combine(db.Node.Replicas.Single().Options.Directory!, "1");
-        Assert.That(() => ListFormats(engine).Distinct(), Is.EqualTo(new[] { 2 }).After(30_000, 5));
-        await db.Admin.FinishUpgradeAsync();
-        await db.Admin.CompactAsync();
-        Assert.That(() => ListFormats(engine).Distinct(), Is.EqualTo(new[] { 3 }).After(30_000, 5));
-    }
-
     [Test]
     public async Task A_standalone_engine_keeps_the_format_of_an_older_directory_until_it_is_told_to_upgrade()
     {

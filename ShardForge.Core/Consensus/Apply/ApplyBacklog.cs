@@ -11,8 +11,6 @@ namespace ShardForge.Consensus.Apply;
 /// stops sending when <see cref="FollowerProgress.WindowBytes"/> are unacknowledged.</para>
 /// <para>Only committed, unapplied entries count. The state machine can apply those without any other replica, so the wait always ends.
 /// Counting uncommitted entries could deadlock the group, because their commit may need this follower's acknowledgement.</para>
-/// <para>A leader of 0.5 keeps little log for a follower, and then sends a snapshot. Its follower therefore takes entries as fast as it
-/// can store them, up to as much as that leader may have kept.</para>
 /// <para>The backlog is measured each time a sixteenth of the limit has arrived, not for each entry. The class is thread-safe.</para>
 /// </remarks>
 internal sealed class ApplyBacklog(RaftGroup group)
@@ -24,10 +22,6 @@ internal sealed class ApplyBacklog(RaftGroup group)
 
     /// <summary>Whether acknowledgements are held back.</summary>
     public bool IsWithholding => Volatile.Read(ref _isOver) != 0;
-
-    /// <summary>The leader's node, if it runs a version that retains no log for a follower.</summary>
-    public string? OldLeader => group.Status.Leader is { } leader && group.Members.View.FindRemote(leader)?.Member.NodeId is { } node
-        && !group.Link.IsDown(node) && !group.Options.ResumesSnapshots(node) ? node : null;
 
     /// <summary>Accounts for received entries. Call this before acknowledging them.</summary>
     public void OnReceived(int bytes)
@@ -62,13 +56,12 @@ internal sealed class ApplyBacklog(RaftGroup group)
             return false;
         try
         {
-            return Exceeds(group.Options.UnappliedBytesMax) && (OldLeader is null || Exceeds(group.Options.PinnedLogBytesMax));
+            return applied.Value + _log.CountWithin(applied.Next, committed, group.Options.UnappliedBytesMax, int.MaxValue)
+                < committed.Value;
         }
         catch (Exception error) when (error is ArgumentOutOfRangeException or InvalidOperationException or IOException)
         {
             return false;           // the log was just reset to a snapshot, removed, or has failed; handled elsewhere
         }
-
-        bool Exceeds(long bytes) => applied.Value + _log.CountWithin(applied.Next, committed, bytes, int.MaxValue) < committed.Value;
     }
 }

@@ -29,11 +29,7 @@ internal sealed class EntryReceiver(RaftGroup group)
 
     private long _toldCommit;               // the leader's commit index, adopted as entries become durable; under the lock
     private (LogIndex Index, Term Term) _reported;      // a committed entry that may not have arrived yet; under the lock
-    private long _timerRefreshedAt, _backlogHeardAt;
-
-    /// <summary>Whether a large part of a backlog has arrived a moment ago.</summary>
-    public bool IsCatchingUp =>
-        Volatile.Read(ref _backlogHeardAt) is not 0 and var at && Stopwatch.GetElapsedTime(at) < group.Options.SnapshotProgressTimeout;
+    private long _timerRefreshedAt;
 
     /// <summary>Handles the AppendEntries request of a replication round.</summary>
     public async ValueTask<PeerBuffer> OnAppendAsync(RaftHeader header, ReadOnlyMemory<byte> body)
@@ -58,9 +54,6 @@ internal sealed class EntryReceiver(RaftGroup group)
                 await Task.Delay(s_backlogPause, group.Stopping).ConfigureAwait(false);
                 count = 0;
             }
-
-            if ((count > 0 && body.Length >= group.Options.AppendBytesMax / 2) || count >= EntryRange.CountMax)
-                Volatile.Write(ref _backlogHeardAt, Stopwatch.GetTimestamp());
 
             // A broken link must not cancel this. A configuration entry takes effect once it is appended (R39), even if its sender is gone.
             // Without the membership switch this replica might never ask for votes, and nobody would resend the entry.

@@ -125,7 +125,7 @@ internal sealed class LogRetention(RaftGroup group)
             return;
         foreach (RaftPeer peer in group.Members.View.Remote)
         {
-            if (!group.Link.IsDown(peer.Member.NodeId) && group.Options.ResumesSnapshots(peer.Member.NodeId))
+            if (!group.Link.IsDown(peer.Member.NodeId))
                 group.Jobs.Add(RelayPinAsync(peer, lowest));
         }
     }

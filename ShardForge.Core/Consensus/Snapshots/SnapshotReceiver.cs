@@ -23,10 +23,6 @@ internal sealed class SnapshotReceiver(RaftGroup group)
     private long _lastGeneration;                   // the highest generation begun; owned by the snapshot thread
     private long _incomingHeardAt;
 
-    /// <summary>Whether a part of a snapshot has arrived so recently that its sender is still waiting for the rest to succeed.</summary>
-    public bool IsReceiving =>
-        Volatile.Read(ref _incomingHeardAt) is not 0 and var at && Stopwatch.GetElapsedTime(at) < group.Options.SnapshotProgressTimeout;
-
     public async ValueTask<PeerBuffer> OnBeginAsync(RaftHeader header, ReadOnlyMemory<byte> body, CancellationToken cancellationToken)
     {
         (long transfer, LogIndex index, Term term) = ReadSnapshotHead(body);

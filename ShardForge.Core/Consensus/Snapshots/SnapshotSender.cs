@@ -111,8 +111,6 @@ internal sealed class SnapshotSender(RaftGroup group)
     /// <summary>Returns the index of a snapshot that the replica is receiving from a live sender, or null if there is none.</summary>
     private async ValueTask<LogIndex?> AskForIncomingAsync(RaftPeer peer, CancellationToken cancellationToken)
     {
-        if (!group.Options.ResumesSnapshots(peer.Member.NodeId))
-            return null;
         PeerBuffer message = RaftMessage.Create(peer.Header(RaftMessageKind.SnapshotProgress, default), 0);
         using PeerBuffer reply =
             await peer.RequestAsync(message, bulk: true, group.Node.ElectionTimeoutMax, cancellationToken).ConfigureAwait(false);

@@ -35,7 +35,6 @@ internal sealed class SnapshotTransfer(RaftGroup group, RaftPeer peer, RaftSnaps
     private static readonly Backoff s_resume = new(TimeSpan.FromMilliseconds(20), TimeSpan.FromMilliseconds(250));
 
     private readonly CancellationToken _stopping = group.Stopping;
-    private readonly bool _outlivesLeadership = group.Options.ResumesSnapshots(peer.Member.NodeId);
     private readonly bool _isForMember = group.Members.View.FindRemote(peer.Member.Replica) is not null;
     private Term _followersTerm;
     private SnapshotForm _form;
@@ -206,7 +205,6 @@ internal sealed class SnapshotTransfer(RaftGroup group, RaftPeer peer, RaftSnaps
     {
         Term term = group.Leader.Current is { } leadership && leadership.Term >= _followersTerm ? leadership.Term : default;
         string? reason = group.IsStopped ? "the sender has stopped"
-            : term == default && !_outlivesLeadership ? "the sender no longer leads, and the receiver runs an older version"
             : snapshot.Index < group.Retention.First ? "the log after it could not be kept"
             : _isForMember && group.Members.View.FindRemote(peer.Member.Replica) is null ? "the receiver has left the group"
             : isRetry && (Stopwatch.GetElapsedTime(stepBegun) > group.Options.SnapshotResumeTimeout || !group.Options.HasRoom())

@@ -151,7 +151,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         if (state is null || remote.Role == PeerRole.Client || state.FindNode(remote.NodeId) is { IsRemoved: false })
             Unsupported.Note(remote);
         return HandshakeVerdict.Refuse(RefusalCode.FeatureLevel,
-            $"node {nodeId} shares a cluster only with version 0.5 or later, and {remote.NodeId} is older");
+            $"node {nodeId} shares a cluster only with version 0.6 or later, and {remote.NodeId} is older");
     }
 
     private HandshakeVerdict CheckMember(ClusterState state, HandshakeHello remote) => state.FindNode(remote.NodeId) switch

@@ -84,11 +84,10 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
                 string replaced = DeploymentPlanner.GraceOf(state, node) is { } after && state.HasReplicasOn(id)
                     ? $" After {after:c}, its replicas are rebuilt on other nodes if enough are left." : "";
 
-                // Leaders of an older version do not report who needs a snapshot.
+                // Only the leaders that this node reaches report who needs a snapshot.
                 string log = state.HasReplicasOn(id)
                     && !reported.Exists(problem => problem.Kind == HealthProblemKinds.SnapshotNeeded && problem.Node == id)
-                    && state.Nodes.All(other => other.IsRemoved || other == node
-                        || (other.SupportedFeatureLevel >= FeatureLevels.ResumedSnapshots && core.IsReachable(other.NodeId)))
+                    && state.Nodes.All(other => other.IsRemoved || other == node || core.IsReachable(other.NodeId))
                     ? " So far no leader expects it to need a snapshot." : "";
                 yield return HealthProblem.Degraded(HealthProblemKinds.NodeGone, id, $"Node {id} is not connected{WhyNotConnected(node)}",
                     $"Start it, or repair the network.{log} If it is gone for good, run `shardforge node remove {id}`.{replaced}");

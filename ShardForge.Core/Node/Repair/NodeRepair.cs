@@ -18,8 +18,6 @@ internal sealed class NodeRepair(
 {
     private static readonly TimeSpan s_round = TimeSpan.FromSeconds(1);
 
-    private readonly OldLeaderLogs _oldLeaders = new(core, replicas, service);
-
     public ReplicaComparison Comparison => comparison;
 
     public ReplicaReadService Reads => service;
@@ -37,7 +35,7 @@ internal sealed class NodeRepair(
         bool hasFiles = core.Config.DataDirectory is not null;
         return Task.WhenAll(
             RunLoopAsync(DiskWatch.TaskName, WatchAsync),
-            hasFiles ? RunLoopAsync(ReplicaMover.TaskName, RepairAsync) : Task.CompletedTask,
+            hasFiles ? RunLoopAsync(ReplicaMover.TaskName, mover.RunRoundAsync) : Task.CompletedTask,
             hasFiles && core.Config.ScrubBytesPerSecond is not null ? Scrubber.RunAsync() : Task.CompletedTask);
     }
 
@@ -103,12 +101,6 @@ internal sealed class NodeRepair(
 
         return engine.Divergence is not { } verdict ? null : HealthProblem.Degraded(HealthProblemKinds.ReplicaDiffers, core.NodeId, verdict,
             "No majority has agreed on a hash. Bring up all replicas of the shard, and run `shardforge verify`. Report this as a bug.");
-    }
-
-    private async Task RepairAsync()
-    {
-        await _oldLeaders.RunRoundAsync().ConfigureAwait(false);
-        await mover.RunRoundAsync().ConfigureAwait(false);
     }
 
     private Task WatchAsync()
