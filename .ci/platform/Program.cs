@@ -11,12 +11,18 @@ using ShardForge.Platforms;
 Console.WriteLine($"{RuntimeInformation.RuntimeIdentifier}, {RuntimeInformation.OSDescription}");
 if (OperatingSystem.IsWindows())
     WineFrames.ForgetAtEachException();
-NUnitTestAssemblyRunner runner = new(new DefaultTestAssemblyBuilder());
-runner.Load(Assembly.Load("ShardForge.Core.Tests"), new Dictionary<string, object>(StringComparer.Ordinal));
 string left = args.Length > 1 ? $"<not>{Named(args[1])}</not>" : "";
-ITestResult result = runner.Run(
-    new Reporter(Console.Out), TestFilter.FromXml($"<filter>{Named(args[0])}{left}<not><cat>Slow</cat></not></filter>"));
-Console.WriteLine($"{result.PassCount} passed, {result.FailCount} failed and {result.SkipCount} skipped in {result.Duration:N0} s.");
-return result is { FailCount: 0, PassCount: > 0 } ? 0 : 1;
+List<ITestResult> results = [];
+foreach (string file in Directory.GetFiles(AppContext.BaseDirectory, "ShardForge.Core*.Tests.dll"))
+{
+    NUnitTestAssemblyRunner runner = new(new DefaultTestAssemblyBuilder());
+    runner.Load(Assembly.Load(Path.GetFileNameWithoutExtension(file)), new Dictionary<string, object>(StringComparer.Ordinal));
+    results.Add(runner.Run(
+        new Reporter(Console.Out), TestFilter.FromXml($"<filter>{Named(args[0])}{left}<not><cat>Slow</cat></not></filter>")));
+}
+
+(int passed, int failed) = (results.Sum(static each => each.PassCount), results.Sum(static each => each.FailCount));
+Console.WriteLine($"{passed} passed, {failed} failed and {results.Sum(static each => each.SkipCount)} skipped.");
+return failed == 0 && passed > 0 ? 0 : 1;
 
 static string Named(string pattern) => $"<test re=\"1\">{SecurityElement.Escape(pattern)}</test>";

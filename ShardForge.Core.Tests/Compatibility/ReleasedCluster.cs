@@ -1,6 +1,7 @@
 using System.Net;
 using ShardForge.Network;
 using ShardForge.Node;
+using ShardForge.Tests.Cluster;
 
 namespace ShardForge.Tests.Compatibility;
 
@@ -48,6 +49,7 @@ internal sealed class ReleasedCluster : IAsyncDisposable
                 ShardDirectories = hasDisks ? [_directory.Path($"{name}-a"), _directory.Path($"{name}-b")] : [],
                 ListenEndPoint = (IPEndPoint?)members.GetValueOrDefault(name),
                 Members = members,
+                ClusterSecret = TestPorts.Secret,
                 StorageEngine = Locks,
                 LoggerFactory = Locks,
                 TimeProvider = _time,

@@ -6,7 +6,7 @@ using ShardForge.Tests.Cluster.Chaos;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// A data directory that a released build wrote, unpacked into a folder of its own. <c>Driver/DirectoryWriter.cs</c> says what is in it.
+/// A data directory that a released build wrote, unpacked into a folder of its own. Its <see cref="Manifest"/> says what is in it.
 /// </summary>
 internal sealed class ReleasedDirectory : IDisposable
 {

@@ -22,7 +22,9 @@ internal static class DefaultValues
     {
         List<string> lines = [];
         Assembly core = typeof(ShardForgeConfig).Assembly;
-        foreach (Type type in core.GetExportedTypes().Concat(core.GetForwardedTypes()))
+        IEnumerable<Assembly> assemblies = core.GetReferencedAssemblies()
+            .Where(static name => name.Name!.StartsWith("ShardForge.", StringComparison.Ordinal)).Select(Assembly.Load).Append(core);
+        foreach (Type type in assemblies.SelectMany(static assembly => assembly.GetExportedTypes()))
         {
             if (type.ContainsGenericParameters || !IsOptions(type))
                 continue;

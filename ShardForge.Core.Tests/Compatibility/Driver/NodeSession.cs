@@ -1,10 +1,8 @@
 using System.Globalization;
 using System.Net;
 using System.Text.Json;
-#if HAS_FEEDS
 using Microsoft.Extensions.Configuration;
 using ShardForge.Hosting;
-#endif
 
 namespace ShardForge.Tests.Compatibility;
 
@@ -33,25 +31,18 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
     /// <summary>
     /// Opens a node on the loopback interface. Each member is <c>{id}={port}</c>, or just the <c>{port}</c> of a node to join.
     /// A single member <c>list:{entries}</c> is the setting <c>StorageNodes</c>.
+    /// The file <c>{directory}.json</c> has more settings.
     /// A node whose id begins with "disks" has a log directory, two shard directories and a cold store beside its data directory.
     /// </summary>
     public static async Task RunAsync(string directory, string nodeId, int port, string[] members)
     {
-#if HAS_DISKS
         bool hasDisks = nodeId.StartsWith("disks", StringComparison.Ordinal);
-#endif
-#if HAS_LIST
         string? list = members is [var only] && only.Split(':', 2) is ["list", var entries] ? entries : null;
         members = list is null ? members : [];
-#endif
         IPEndPoint[] join = [.. members.Where(static member => !member.Contains('=', StringComparison.Ordinal)).Select(
             static member => OnLoopback(member))];
         using EventCount events = new();
-        ShardForgeConfig settings = new();
-#if HAS_FEEDS
-        if (File.Exists($"{directory}.json"))
-            settings = new ConfigurationBuilder().AddJsonFile($"{directory}.json").Build().GetShardForgeConfig();
-#endif
+        ShardForgeConfig settings = new ConfigurationBuilder().AddJsonFile($"{directory}.json").Build().GetShardForgeConfig();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(settings with
         {
             NodeId = nodeId,
@@ -64,17 +55,12 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
                 .ToDictionary(static member => member[0], static member => (EndPoint)OnLoopback(member[1])),
             OperationTimeout = TimeSpan.FromSeconds(20),
             LoggerFactory = events,
-#if HAS_SQL
+            TimeProvider = LaggingTime.FromEnvironment(),
             Postgres = new() { EndPoint = new IPEndPoint(IPAddress.Loopback, 0), TrustLocal = true },
-#endif
-#if HAS_DISKS
             LogDirectory = hasDisks ? $"{directory}-log" : null,
             ShardDirectories = hasDisks ? [$"{directory}-a", $"{directory}-b"] : [],
             ColdStorage = hasDisks ? new() { Folder = $"{directory}-cold", After = TimeSpan.Zero } : null,
-#endif
-#if HAS_LIST
             StorageNodes = list,
-#endif
         });
         await using NodeSession session = new(node, events);
         await Console.Out.WriteLineAsync("true");
@@ -111,10 +97,8 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
                 return await Repeated.UntilDoneAsync(() => session.Node.SplitShardAsync(SampleValue.Bytes(words[1])));
             case "status":
                 return session.Status();
-#if HAS_SQL
             case "postgres":
                 return ((IPEndPoint)session.Node.PostgresEndPoint!).Port;
-#endif
             default:
                 return await session._admin.AnswerAsync(words[0], string.Join(' ', words[1..]));
         }

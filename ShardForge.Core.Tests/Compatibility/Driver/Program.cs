@@ -6,20 +6,12 @@ using ShardForge.Tests.Compatibility;
 AssemblyLoadContext.Default.Resolving += static (context, name) =>
     Path.Combine(AppContext.BaseDirectory, $"{name.Name}.dll") is var path && File.Exists(path) ? context.LoadFromAssemblyPath(path) : null;
 
-// archive {folder}                               writes the data directories that later builds open
-// write {name} {folder}                          one of them
 // defaults                                       prints the default values of all options
 // node {directory} {id} {port} [{member} ...]    runs a node and clients of it, as the lines on standard input say: see NodeSession
 try
 {
     switch (args[0])
     {
-        case "archive":
-            await DirectoryArchive.WriteAllAsync(args[1]);
-            break;
-        case "write":
-            await DirectoryWriter.WriteAsync(args[1], args[2]);
-            break;
         case "node":
             await NodeSession.RunAsync(args[1], args[2], int.Parse(args[3], CultureInfo.InvariantCulture), args[4..]);
             break;

@@ -20,20 +20,22 @@ internal sealed class DriverProcess : IAsyncDisposable
     }
 
     /// <summary>Starts the process without waiting for it. See <see cref="WaitUntilReadyAsync"/>.</summary>
-    /// <param name="build">The versions of the program and the library.</param>
+    /// <param name="build">The version of the library.</param>
     /// <param name="directory">The data directory.</param>
     /// <param name="nodeId">The id of the node.</param>
     /// <param name="port">The loopback port to listen on.</param>
     /// <param name="members">Each is <c>{id}={port}</c>, the port of a node to join, or <c>list:{storage nodes}</c>.</param>
-    public static DriverProcess Start(Build build, string directory, string nodeId, int port, IEnumerable<string> members)
+    /// <param name="clockLag">How far the node's clock is behind.</param>
+    public static DriverProcess Start(Build build, string directory, string nodeId, int port, string[] members, TimeSpan clockLag)
     {
         ProcessStartInfo start = new(
-            "dotnet", ["exec", Builds.Find(build), "node", directory, nodeId, port.ToString(CultureInfo.InvariantCulture), .. members])
+            "dotnet", ["exec", build.DriverFile, "node", directory, nodeId, port.ToString(CultureInfo.InvariantCulture), .. members])
         {
             RedirectStandardInput = true,
             RedirectStandardOutput = true,
             RedirectStandardError = true,
             UseShellExecute = false,
+            Environment = { ["SHARDFORGE_CLOCK_LAG"] = clockLag.ToString() },
         };
         return new DriverProcess(
             $"{nodeId} ({build})", Process.Start(start) ?? throw new InvalidOperationException("The process was not started."));

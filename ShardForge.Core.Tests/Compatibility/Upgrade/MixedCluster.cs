@@ -9,20 +9,29 @@ namespace ShardForge.Tests.Compatibility.Upgrade;
 /// <summary>A cluster of processes that run different builds. Clients work through each node, and their writes are recorded.</summary>
 internal sealed class MixedCluster : IAsyncDisposable
 {
+    public const string Secret = "0b9d57c1e6f24a38b7d2c4a1f8e36950";
+
     // Ports are taken in turn, so that two nodes which have yet to start never get the same one.
     private static int s_portCount = Random.Shared.Next(short.MaxValue);
 
     private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(1), s_pause = TimeSpan.FromMilliseconds(100);
-    private readonly string _root = Directory.CreateTempSubdirectory("shardforge-upgrade-").FullName;
     private readonly SortedDictionary<string, DriverProcess> _nodes = new(StringComparer.Ordinal);
     private readonly Dictionary<string, int> _ports = [];
     private readonly Dictionary<string, string[]> _members = [];
-    private readonly Dictionary<string, string> _written = [];
     private readonly HashSet<string> _working = [];
 
     private MixedCluster()
     {
     }
+
+    /// <summary>The folder that has the directories of all nodes.</summary>
+    public string Root { get; } = Directory.CreateTempSubdirectory("shardforge-upgrade-").FullName;
+
+    /// <summary>The last acknowledged value of each key that the clients have written.</summary>
+    public Dictionary<string, string> Written { get; set; } = [];
+
+    /// <summary>How far the clocks of the nodes that start from now on are behind.</summary>
+    public TimeSpan ClockLag { get; set; }
 
     public DriverProcess this[string node] => _nodes[node];
 
@@ -32,18 +41,23 @@ internal sealed class MixedCluster : IAsyncDisposable
     /// <summary>Forms a cluster with <c>StorageNodes</c> or with <c>Members</c>.</summary>
     public static async Task<MixedCluster> StartAsync(bool isListed, params (string Node, Build Build)[] members)
     {
-        MixedCluster cluster = new();
-        foreach ((string node, _) in members)
-            cluster._ports.Add(node, FreePort());
-        string[] addresses = isListed ? [cluster.ListOf(cluster._ports.Keys)]
-            : [.. cluster._ports.Select(static member => FormattableString.Invariant($"{member.Key}={member.Value}"))];
+        MixedCluster cluster = Stopped(isListed, [.. members.Select(static member => member.Node)]);
         foreach ((string node, Build build) in members)
-        {
-            cluster._members.Add(node, addresses);
             cluster.Start(node, build);
-        }
-
         await Task.WhenAll(cluster._nodes.Values.Select(static node => node.WaitUntilReadyAsync()));
+        return cluster;
+    }
+
+    /// <summary>Gives the members their addresses, and starts none.</summary>
+    public static MixedCluster Stopped(bool isListed, params string[] nodes)
+    {
+        MixedCluster cluster = new();
+        foreach (string node in nodes)
+            cluster._ports.Add(node, FreePort());
+        string[] addresses = isListed ? [cluster.ListOf(nodes)]
+            : [.. cluster._ports.Select(static member => FormattableString.Invariant($"{member.Key}={member.Value}"))];
+        foreach (string node in nodes)
+            cluster._members.Add(node, addresses);
         return cluster;
     }
 
@@ -117,14 +131,18 @@ internal sealed class MixedCluster : IAsyncDisposable
     /// <summary>Connects to a storage node as today's command line does.</summary>
     public async Task<AdminConnection> AdministerAsync(string node) => (await AdminConnection.TryOpenAsync(DirectoryOf(node)))!;
 
-    public void Start(string node, Build build) =>
-        _nodes.Add(node, DriverProcess.Start(build, DirectoryOf(node), node, _ports[node], _members[node]));
+    public void Start(string node, Build build)
+    {
+        if (!File.Exists($"{DirectoryOf(node)}.json"))
+            Configure(node, new { ClusterSecret = Secret });
+        _nodes.Add(node, DriverProcess.Start(build, DirectoryOf(node), node, _ports[node], _members[node], ClockLag));
+    }
 
-    /// <summary>Gives a node of 0.5 or later these settings from its next start on.</summary>
+    /// <summary>Gives a node these settings from its next start on, in place of the <see cref="Secret"/>.</summary>
     public void Configure(string node, object settings) =>
         File.WriteAllText($"{DirectoryOf(node)}.json", JsonSerializer.Serialize(new { ShardForge = settings }));
 
-    public string DirectoryOf(string node) => Path.Combine(_root, node);
+    public string DirectoryOf(string node) => Path.Combine(Root, node);
 
     /// <summary>Waits until the clients of each node have completed <paramref name="operations"/> more operations.</summary>
     public async Task WaitForWorkAsync(int operations)
@@ -149,17 +167,17 @@ internal sealed class MixedCluster : IAsyncDisposable
         foreach ((string node, DriverProcess process) in _nodes)
         {
             Dictionary<string, string> content = await process.AskAsync<Dictionary<string, string>>("content");
-            Assert.That(_written.Except(content), Is.Empty, $"written, and not so through {node}");
+            Assert.That(Written.Except(content), Is.Empty, $"written, and not so through {node}");
         }
 
-        TestContext.Out.WriteLine($"{_written.Count} keys as they were written last, through {_nodes.Count} nodes");
+        TestContext.Out.WriteLine($"{Written.Count} keys as they were written last, through {_nodes.Count} nodes");
     }
 
     public async ValueTask DisposeAsync()
     {
         foreach (DriverProcess node in _nodes.Values)
             await node.DisposeAsync();
-        Directory.Delete(_root, recursive: true);
+        Directory.Delete(Root, recursive: true);
     }
 
     private string ListOf(IEnumerable<string> nodes) =>
@@ -170,7 +188,7 @@ internal sealed class MixedCluster : IAsyncDisposable
         if (!_working.Remove(node))
             return;
         foreach ((string key, string value) in await _nodes[node].AskAsync<Dictionary<string, string>>("stop"))
-            _written[key] = value;
+            Written[key] = value;
     }
 
     public static async Task UntilAsync(Func<Task<bool>> condition, string what)

@@ -13,18 +13,10 @@ internal sealed class PaymentFeeds
         create publication payments for table payment, mark
         """;
 
+    /// <summary>Creates the slot, after the <see cref="Tables"/>.</summary>
+    public const string Slot = "select pg_create_logical_replication_slot('mirror', 'pgoutput')";
+
     private int _marks;
-
-    private PaymentFeeds()
-    {
-    }
-
-    /// <summary>Creates the slot. The <see cref="Tables"/> must exist.</summary>
-    public static async Task<PaymentFeeds> CreateAsync(DriverProcess node)
-    {
-        await node.RunAsync("select pg_create_logical_replication_slot('mirror', 'pgoutput')");
-        return new PaymentFeeds();
-    }
 
     /// <summary>Waits until the consumer has the sum of all payments, and checks that it has never started over.</summary>
     public static async Task CheckTotalAsync(DriverProcess node)

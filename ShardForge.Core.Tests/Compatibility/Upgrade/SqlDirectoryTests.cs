@@ -50,6 +50,8 @@ public sealed class SqlDirectoryTests
         delete from shop.purchase where customer = 200
         """;
 
+    private static readonly Build s_release = new("0.2.0");
+
     /// <summary>Both builds must give the same answers to these.</summary>
     private static readonly string[] s_questions =
     [
@@ -92,21 +94,21 @@ public sealed class SqlDirectoryTests
     [Test]
     public async Task Tables_indexes_views_sequences_roles_and_functions_are_kept([Values] bool isKilled)
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.SqlRelease));
-        List<string> released;
-        await using (NpgsqlConnection old = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync()))
-        {
-            await old.RunAsync(Database);
-            await old.RunAsync(Changes);
-            released = await AskAsync(old);
-        }
-
-        await cluster.StopAsync("n1", isKilled);
+        (MixedCluster stored, string released) = await StoredCluster.OpenAsync(isKilled ? "sql.killed" : "sql.closed", s_release, ["n1"],
+            async old =>
+            {
+                await old["n1"].RunAsync(Database);
+                await old["n1"].RunAsync(Changes);
+                string answers = await AskAsync(old["n1"]);
+                await old.StopAsync("n1", isKilled);
+                return answers;
+            });
+        await using MixedCluster cluster = stored;
         await cluster.RestartAsync("n1", Build.Present);
         int port = await cluster["n1"].FindPostgresPortAsync();
         await using NpgsqlConnection owner = await SqlCalls.ConnectAsync(port), clerk = await SqlCalls.ConnectAsync(port, "clerk");
-        Assert.That(released, Has.None.Empty);
-        Assert.That(await AskAsync(owner), Is.EqualTo(released));
+        Assert.That(released.Split('\n'), Has.None.Empty);
+        Assert.That(await AskAsync(cluster["n1"]), Is.EqualTo(released));
         Assert.That(await clerk.AnswerAsync("select count(*) from shop.totals; select name from shop.customer where id = 1"),
             Is.EqualTo("199 name 1"));
         Assert.That(await clerk.AnswerAsync("select facts from shop.customer"), Is.EqualTo("42501"));
@@ -117,21 +119,14 @@ public sealed class SqlDirectoryTests
     [Test]
     public async Task An_index_that_was_computed_without_its_domain_stays_writable_and_is_rebuilt()
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.SqlRelease));
-        await using (NpgsqlConnection old = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync()))
-        {
-            await old.RunAsync("""
-                create domain tenth as numeric(4, 1) check (value <> 0);
-                create function third(anyelement) returns anyelement immutable language sql as 'select $1 / 3';
-                create table t (id int primary key, m tenth, a tenth[]);
-                create unique index by_third on t (third(m));
-                create index by_position on t (array_position(a, '1.04'));
-                insert into t select i, greatest(i, 0.1), array[i + 1] from generate_series(0, 500) i
-                """);
-        }
-
-        await cluster.StopAsync("n1", isKilled: false);
-        await cluster.RestartAsync("n1", Build.Present);
+        await using MixedCluster cluster = await UpgradeAsync("domains", """
+            create domain tenth as numeric(4, 1) check (value <> 0);
+            create function third(anyelement) returns anyelement immutable language sql as 'select $1 / 3';
+            create table t (id int primary key, m tenth, a tenth[]);
+            create unique index by_third on t (third(m));
+            create index by_position on t (array_position(a, '1.04'));
+            insert into t select i, greatest(i, 0.1), array[i + 1] from generate_series(0, 500) i
+            """);
         await using NpgsqlConnection owner = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync());
 
         // A third of 0.1 is rounded to 0, which the domain forbids. So the rebuild fails until that row is gone.
@@ -154,27 +149,20 @@ public sealed class SqlDirectoryTests
     [Test]
     public async Task Definitions_with_stacked_domains_and_bracketed_subscripts_stay_usable()
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.SqlRelease));
-        await using (NpgsqlConnection old = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync()))
-        {
-            await old.RunAsync("""
-                create domain list as int[];
-                create table t (id int primary key, x list check (0 < all (array[x])) check (array_ndims(array[x]) = 2),
-                    m int[] default array['{1,2}'::list, '{3,4}'::list] check (m[1:1][2:2] = '{{2}}'),
-                    g int generated always as ((array[x])[1][1]) stored);
-                create unique index on t ((array[x]));
-                create index on t (cardinality(array[x]));
-                create view v as select id, array[x] as a, (x[2:2])[1] as part from t;
-                create function pick(n int default 0) returns int language sql as 'select n';
-                create view picked as select pick();
-                create view spaced as select id, array [x] as a, ((x[2:2]))[1] as part from t;
-                create materialized view kept as select array(select x from t where id = 1) as a;
-                insert into t select i, array[i, 2] from generate_series(1, 500) i
-                """);
-        }
-
-        await cluster.StopAsync("n1", isKilled: false);
-        await cluster.RestartAsync("n1", Build.Present);
+        await using MixedCluster cluster = await UpgradeAsync("subscripts", """
+            create domain list as int[];
+            create table t (id int primary key, x list check (0 < all (array[x])) check (array_ndims(array[x]) = 2),
+                m int[] default array['{1,2}'::list, '{3,4}'::list] check (m[1:1][2:2] = '{{2}}'),
+                g int generated always as ((array[x])[1][1]) stored);
+            create unique index on t ((array[x]));
+            create index on t (cardinality(array[x]));
+            create view v as select id, array[x] as a, (x[2:2])[1] as part from t;
+            create function pick(n int default 0) returns int language sql as 'select n';
+            create view picked as select pick();
+            create view spaced as select id, array [x] as a, ((x[2:2]))[1] as part from t;
+            create materialized view kept as select array(select x from t where id = 1) as a;
+            insert into t select i, array[i, 2] from generate_series(1, 500) i
+            """);
         await using NpgsqlConnection owner = await SqlCalls.ConnectAsync(await cluster["n1"].FindPostgresPortAsync());
         foreach ((string sql, string answer) in ((string, string)[])
         [
@@ -197,11 +185,18 @@ public sealed class SqlDirectoryTests
         }
     }
 
-    private static async Task<List<string>> AskAsync(NpgsqlConnection connection)
+    private static async Task<MixedCluster> UpgradeAsync(string name, string statements)
+    {
+        (MixedCluster cluster, _) = await StoredCluster.OpenAsync(name, s_release, ["n1"], old => old["n1"].RunAsync(statements));
+        await cluster.RestartAsync("n1", Build.Present);
+        return cluster;
+    }
+
+    private static async Task<string> AskAsync(DriverProcess node)
     {
         List<string> answers = [];
         foreach (string question in s_questions)
-            answers.Add(await connection.RunAsync(question));
-        return answers;
+            answers.Add(await node.RunAsync(question));
+        return string.Join('\n', answers);
     }
 }

@@ -14,15 +14,16 @@ public sealed class SqlUpgradeTests
     [Category("Compatibility")]
     public async Task No_acknowledged_transaction_is_lost_in_a_rolling_upgrade()
     {
-        const Build Release = Build.Release05, Program = Build.Release05Program;
         string[] nodes = ["n1", "n2", "n3"];
-        await using MixedCluster cluster = await MixedCluster.StartAsync(isListed: true, [.. nodes.Select(static node => (node, Release))]);
+        await using MixedCluster cluster =
+            await MixedCluster.StartAsync(isListed: true, [.. nodes.Select(static node => (node, Build.Previous))]);
         cluster.List("web", nodes);
-        await cluster.RestartAsync("web", Release);
+        await cluster.RestartAsync("web", Build.Previous);
         await using SqlClients clients = new();
         await MigrateAsync("n1", SqlClients.Tables);
         await MigrateAsync("n1", PaymentFeeds.Tables);
-        PaymentFeeds feeds = await PaymentFeeds.CreateAsync(cluster["n1"]);
+        await cluster["n1"].RunAsync(PaymentFeeds.Slot);
+        PaymentFeeds feeds = new();
         List<string> streamed = [];
         foreach (string node in nodes.Append("web"))
         {
@@ -35,20 +36,20 @@ public sealed class SqlUpgradeTests
         // While the cluster is mixed, a node of each build changes a table that the clients write.
         await UpgradeAsync("n1", Build.Present, isKilled: false);
         await MigrateAsync("n1", "create index if not exists by_amount on payment (amount)");
-        await RefusesToFinishAsync("n1", "while n2 runs 0.5.0 and n3 runs 0.5.0");
+        await RefusesToFinishAsync("n1", "while n2 runs 0.6.0 and n3 runs 0.6.0");
         await RefusesToFinishAsync("n3", "while n3 runs an older version");
-        await UpgradeAsync("n2", Program, isKilled: true);
+        await UpgradeAsync("n2", Build.Present, isKilled: true);
         await MigrateAsync("n3", "alter table payment add column if not exists note text default 'none'");
         await UpgradeAsync("n3", Build.Present, isKilled: false);
         await RefusesToFinishAsync("n1", "while the client node web");
 
         // Until the upgrade is finished, a node can go back.
         await UpgradeAsync("web", Build.Present, isKilled: false);
-        await UpgradeAsync("n2", Release, isKilled: false);
-        await UpgradeAsync("n2", Program, isKilled: false);
-        Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(6));
+        await UpgradeAsync("n2", Build.Previous, isKilled: false);
+        await UpgradeAsync("n2", Build.Present, isKilled: false);
+        Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(7));
         await MixedCluster.UntilAsync(() => cluster["web"].AskAsync<bool>("finish"), "the upgrade is finished");
-        await cluster.UntilAsync("n3", static report => report.FeatureLevel == 7, "has feature level 7");
+        await cluster.UntilAsync("n3", static report => report.FeatureLevel == 8, "has feature level 8");
         await clients.WaitForPaymentsAsync(Payments);
 
         // New tables get the home that the release gave their database.
@@ -103,7 +104,7 @@ public sealed class SqlUpgradeTests
     [Test]
     public async Task Locks_hold_and_deadlocks_are_broken_between_nodes_of_both_builds()
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync(("old", Build.Release05), ("new", Build.Release05));
+        await using MixedCluster cluster = await MixedCluster.StartAsync(("old", Build.Previous), ("new", Build.Previous));
         await cluster.StopAsync("new");
         await cluster.RestartAsync("new", Build.Present);
         await using NpgsqlConnection older = await SqlCalls.ConnectAsync(await cluster["old"].FindPostgresPortAsync()),

@@ -9,6 +9,9 @@ public sealed class StoredFeatureTests
     /// <summary>The driver gives a node of this name several disks and a cold store.</summary>
     private const string Node = "disks";
 
+    /// <summary>From feature level 5, such a value is stored apart from its row.</summary>
+    private const string LargeInsert = "insert into t (body) values (repeat('x', 100000))";
+
     private const string Schema = """
         create extension pg_trgm; create extension citext; create extension btree_gist;
         create table post (id serial primary key, author citext, title text, tags int[], facts jsonb,
@@ -29,7 +32,7 @@ public sealed class StoredFeatureTests
             array[i % 7, 100 + i], jsonb_build_object('n', i % 5) from generate_series(1, 300) i;
         insert into reading select date '2024-12-01' + i, i from generate_series(1, 100) i;
         insert into booking values (1, '[1,5)');
-        insert into big select i, 1, repeat(md5(i::text), 40) from generate_series(1, 10000) i
+        insert into big select i, 1, repeat(md5((i % 7)::text), 40) from generate_series(1, 10000) i
         """;
 
     private const string Questions = """
@@ -51,39 +54,43 @@ public sealed class StoredFeatureTests
         ("update big set n = n + 1 where id in (1, 9000) returning n", "2 2"),
     ];
 
-    [TestCase(nameof(Build.Release03), false)]
-    [TestCase(nameof(Build.Release03), true, Category = "Compatibility")]
-    [TestCase(nameof(Build.Release04), false)]
-    [TestCase(nameof(Build.Release04), true)]
-    [TestCase(nameof(Build.Release05), false)]
-    [TestCase(nameof(Build.Release05), true, Category = "Compatibility")]
-    public async Task A_directory_opens_whole_and_can_go_back_to_0_5(string name, bool isKilled)
+    [TestCase("0.3.0", false)]
+    [TestCase("0.3.0", true, Category = "Compatibility")]
+    [TestCase("0.4.0", false)]
+    [TestCase("0.4.0", true)]
+    [TestCase("0.5.0", false)]
+    [TestCase("0.5.0", true, Category = "Compatibility")]
+    [TestCase("0.6.0", false)]
+    [TestCase("0.6.0", true, Category = "Compatibility")]
+    public async Task A_directory_opens_whole_and_can_go_back_to_the_newest_release(string version, bool isKilled)
     {
-        Build release = Enum.Parse<Build>(name);
-        await using MixedCluster cluster = await MixedCluster.StartAsync((Node, release));
-        await CreateAsync(cluster[Node], release);
-        await cluster[Node].AskAsync<bool>("compact");
-        await MixedCluster.UntilAsync(async () => await cluster[Node].AskAsync<long>("cold") > 0, "data is cold");
-        string released = await AskAsync(cluster, Node);
+        Build release = new(version);
+        (MixedCluster stored, string released) = await StoredCluster.OpenAsync(isKilled ? "disks.killed" : "disks.closed", release, [Node],
+            async old =>
+            {
+                await CreateAsync(old[Node], release);
+                await old[Node].AskAsync<bool>("compact");
+                await MixedCluster.UntilAsync(async () => await old[Node].AskAsync<long>("cold") > 0, "data is cold");
+                string answers = await AskAsync(old, Node);
 
-        // This transaction is too large for memory, so the node stops with its writes staged in the shards.
-        await using (NpgsqlConnection open = await SqlCalls.ConnectAsync(await cluster[Node].FindPostgresPortAsync()))
-        {
-            await open.RunAsync("begin; update big set n = 7, filler = filler || 'x'");
-            await cluster.StopAsync(Node, isKilled);
-        }
-
-        await cluster.RestartAsync(Node, Builds.ProgramOf(release));
+                // This transaction is too large for memory, so the node stops with its writes staged in the shards.
+                await using NpgsqlConnection open = await SqlCalls.ConnectAsync(await old[Node].FindPostgresPortAsync());
+                await open.RunAsync("begin; update big set n = 7, filler = filler || 'x'");
+                await old.StopAsync(Node, isKilled);
+                return answers;
+            });
+        await using MixedCluster cluster = stored;
+        await cluster.RestartAsync(Node, Build.Present);
         Assert.That(await AskAsync(cluster, Node), Is.EqualTo(released));
         Assert.That(await cluster[Node].AskAsync<long>("cold"), Is.Positive);
-        await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 6, Problems: [] }, "is healthy at level 6");
-        if (release >= Build.Release04)
+        await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 7, Problems: [] }, "is healthy at level 7");
+        if (release.IsAtLeast("0.4.0"))
             await Level5Features.CheckStatisticsAsync(await cluster[Node].FindPostgresPortAsync());
         await UseAsync(cluster[Node]);
         string changed = await AskAsync(cluster, Node);
 
         await cluster.StopAsync(Node, isKilled);
-        await cluster.RestartAsync(Node, Build.Release05);
+        await cluster.RestartAsync(Node, Build.Previous);
         Assert.That(await AskAsync(cluster, Node), Is.EqualTo(changed), "after the rollback");
 
         await cluster.StopAsync(Node);
@@ -96,49 +103,59 @@ public sealed class StoredFeatureTests
 
     [Test]
     [Category("Compatibility")]
-    public async Task An_upgrade_that_was_never_finished_gets_level_6_and_keeps_the_way_back_to_0_5()
+    public async Task An_upgrade_that_was_never_finished_gets_level_7_and_keeps_the_way_back_to_0_6()
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync(("n1", Build.Release03));
-        await cluster["n1"].RunAsync(
-            "create table t (id serial primary key, body text); create view v as select count(*), sum(length(body)) from t");
-        int rows = 0;
-        foreach ((Build build, int level) in ((Build, int)[])
-            [(Build.Release04, 4), (Build.Release05, 5), (Build.Present, 6), (Build.Release05, 6), (Build.Present, 6)])
+        int rows = 2;
+        (MixedCluster stored, _) = await StoredCluster.OpenAsync("unfinished", new("0.3.0"), ["n1"], static async old =>
         {
-            await cluster.RestartAllAsync(build);
+            await old["n1"].RunAsync(
+                "create table t (id serial primary key, body text); create view v as select count(*), sum(length(body)) from t");
+            foreach (string version in (string[])["0.4.0", "0.5.0"])
+            {
+                await old.RestartAllAsync(new(version));
+                await old["n1"].RunAsync(LargeInsert);
+            }
+
+            return "";
+        });
+        await using MixedCluster cluster = stored;
+        foreach ((Build build, int level) in ((Build, int)[])
+            [(Build.Previous, 6), (Build.Present, 7), (Build.Previous, 7), (Build.Present, 7)])
+        {
+            await cluster.StopAllAsync(isKilled: false);
+            await cluster.RestartAsync("n1", build);
             await WriteAsync();
-            NodeReport report = await cluster["n1"].AskAsync<NodeReport>("status");
-            Assert.That(report.FeatureLevel, level < 5 ? Is.LessThan(5) : Is.EqualTo(level));
+            Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(level));
         }
 
         Assert.That(await cluster["n1"].AskAsync<bool>("finish"), Is.True);
-        await cluster.UntilAsync("n1", static report => report.FeatureLevel == 7, "has feature level 7");
+        await cluster.UntilAsync("n1", static report => report.FeatureLevel == 8, "has feature level 8");
         await WriteAsync();
 
-        // From feature level 5, such a value is stored apart from its row.
-        async Task WriteAsync() => Assert.That(
-            await cluster["n1"].RunAsync("insert into t (body) values (repeat('x', 100000)); table v"),
-            Is.EqualTo($"{++rows}|{rows}00000"));
+        async Task WriteAsync() =>
+            Assert.That(await cluster["n1"].RunAsync($"{LargeInsert}; table v"), Is.EqualTo($"{++rows}|{rows}00000"));
     }
 
-    [TestCase(nameof(Build.Release03))]
-    [TestCase(nameof(Build.Release04), Category = "Compatibility")]
-    [TestCase(nameof(Build.Release05), Category = "Compatibility")]
-    public async Task A_backup_and_its_archive_are_restored(string name)
+    [TestCase("0.3.0")]
+    [TestCase("0.4.0", Category = "Compatibility")]
+    [TestCase("0.5.0")]
+    [TestCase("0.6.0", Category = "Compatibility")]
+    public async Task A_backup_and_its_archive_are_restored(string version)
     {
-        Build release = Enum.Parse<Build>(name);
-        await using MixedCluster source = await MixedCluster.StartAsync(("old", release));
-        string store = source.DirectoryOf("store");
-        await CreateAsync(source["old"], release);
-        await source["old"].AskAsync<long>($"backup {store}");
-        await source["old"].AskAsync<bool>($"archive {store}");
-        await using (NpgsqlConnection old = await SqlCalls.ConnectAsync(await source["old"].FindPostgresPortAsync()))
-            await old.RunAsync("update post set tags = '{3}' where id <= 20; delete from big where id between 100 and 200");
-        string released = await AskAsync(source, "old");
-        await source.StopAsync("old");
-
-        await using MixedCluster target = await MixedCluster.StartAsync(("new", Build.Present));
-        await target["new"].AskAsync<long>($"restore {store}");
+        Build release = new(version);
+        (MixedCluster stored, string released) = await StoredCluster.OpenAsync("backup", release, ["old"], async old =>
+        {
+            await CreateAsync(old["old"], release);
+            await old["old"].AskAsync<long>($"backup {old.DirectoryOf("store")}");
+            await old["old"].AskAsync<bool>($"archive {old.DirectoryOf("store")}");
+            await old["old"].RunAsync("update post set tags = '{3}' where id <= 20; delete from big where id between 100 and 200");
+            string answers = await AskAsync(old, "old");
+            await old.StopAsync("old");
+            Directory.Delete(old.DirectoryOf("old"), recursive: true);
+            return answers;
+        });
+        await using MixedCluster source = stored, target = await MixedCluster.StartAsync(("new", Build.Present));
+        await target["new"].AskAsync<long>($"restore {source.DirectoryOf("store")}");
         Assert.That(await AskAsync(target, "new"), Is.EqualTo(released));
         await UseAsync(target["new"]);
     }
@@ -151,9 +168,9 @@ public sealed class StoredFeatureTests
         await main.RunAsync("create database second");
         await using NpgsqlConnection second = await SqlCalls.ConnectAsync(port, database: "second");
         await second.RunAsync("create table post (id serial, body text); insert into post (body) values ('elsewhere')");
-        if (release >= Build.Release04)
+        if (release.IsAtLeast("0.4.0"))
             await Level5Features.CreateAsync(port);
-        if (release >= Build.Release05)
+        if (release.IsAtLeast("0.5.0"))
             await Level6Features.CreateAsync(port);
     }
 

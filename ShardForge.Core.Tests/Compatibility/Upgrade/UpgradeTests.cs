@@ -13,7 +13,7 @@ public sealed class UpgradeTests
     [Test]
     public async Task Three_nodes_are_upgraded_one_after_another_while_clients_work()
     {
-        await using MixedCluster cluster = await MixedCluster.StartAsync([.. s_nodes.Select(static node => (node, Build.Release05))]);
+        await using MixedCluster cluster = await MixedCluster.StartAsync([.. s_nodes.Select(static node => (node, Build.Previous))]);
         foreach (string node in s_nodes)
             await cluster.WorkAsync(node);
         await cluster.WaitForWorkAsync(Operations);
@@ -30,7 +30,7 @@ public sealed class UpgradeTests
         // The other nodes write more than their logs retain for the stopped node, so it needs snapshots.
         await cluster.StopAsync("n2");
         await cluster["n1"].AskAsync<bool>($"fill {FillCount} {FillBytes}");
-        await cluster.RestartAsync("n2", Build.Release05Program);
+        await cluster.RestartAsync("n2", Build.Present);
         await cluster.UntilAsync("n2", static report => report.Snapshots > 0, "takes a snapshot");
         await cluster.WorkAsync("n2");
         await cluster.WaitForWorkAsync(Operations);
@@ -47,7 +47,7 @@ public sealed class UpgradeTests
     public async Task Nodes_of_both_builds_form_a_cluster_join_it_and_catch_up()
     {
         await using MixedCluster cluster = await MixedCluster.StartAsync(
-            ("n1", Build.Release05), ("n2", Build.Present), ("n3", Build.Release05));
+            ("n1", Build.Previous), ("n2", Build.Present), ("n3", Build.Previous));
         await cluster.WorkAsync("n1");
         await cluster.WorkAsync("n2");
         await cluster.WaitForWorkAsync(Operations);
@@ -55,10 +55,10 @@ public sealed class UpgradeTests
         // An old node gets snapshots of new leaders.
         await cluster.StopAsync("n3");
         await cluster["n2"].AskAsync<bool>($"fill {FillCount} {FillBytes}");
-        await cluster.RestartAsync("n3", Build.Release05);
+        await cluster.RestartAsync("n3", Build.Previous);
         await cluster.UntilAsync("n3", static report => report.Snapshots > 0, "takes a snapshot");
         await cluster.JoinAsync("n4", Build.Present);
-        await cluster.JoinAsync("n5", Build.Release05);
+        await cluster.JoinAsync("n5", Build.Previous);
         foreach (string joined in (string[])["n4", "n5"])
         {
             await cluster.UntilAsync(joined, static report => report is { Held: > 0, Connected: 5 }, "has a replica and reaches all");
@@ -73,19 +73,19 @@ public sealed class UpgradeTests
     public async Task A_change_of_the_storage_nodes_that_the_release_has_begun_is_completed()
     {
         await using MixedCluster cluster =
-            await MixedCluster.StartAsync(isListed: true, [.. s_nodes.Select(static node => (node, Build.Release05))]);
+            await MixedCluster.StartAsync(isListed: true, [.. s_nodes.Select(static node => (node, Build.Previous))]);
         string[] changed = ["n1", "n2", "n4"];
         foreach (string node in (string[])["n4", "web"])
         {
             cluster.List(node, changed);
-            await cluster.RestartAsync(node, Build.Release05);
+            await cluster.RestartAsync(node, Build.Previous);
         }
 
         await cluster.WorkAsync("web");
 
         // The release stores that n1 has dropped n3. Only the other two drop it with today's build.
         foreach ((string node, Build build) in ((string, Build)[])
-            [("n1", Build.Release05), ("n4", Build.Present), ("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present)])
+            [("n1", Build.Previous), ("n4", Build.Present), ("n1", Build.Present), ("n2", Build.Present), ("n3", Build.Present)])
         {
             cluster.List(node, changed);
             await cluster.StopAsync(node);
@@ -95,7 +95,7 @@ public sealed class UpgradeTests
 
         await cluster.UntilAsync("n3", static report => report.Held == 0, "has given its replicas away");
         await cluster.StopAsync("n3");
-        await cluster.UntilAsync("n4", static report => report is { Connected: 3, Problems: [], FeatureLevel: 6 }, "is healthy without n3");
+        await cluster.UntilAsync("n4", static report => report is { Connected: 3, Problems: [], FeatureLevel: 7 }, "is healthy without n3");
         await cluster.VerifyAsync();
     }
 

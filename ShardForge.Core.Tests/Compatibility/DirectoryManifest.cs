@@ -3,8 +3,7 @@ using System.Text.Json;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>
-/// The expected content of a data directory that a released build wrote. The driver stores it as JSON beside the directory, and the tests
-/// read it.
+/// The expected content of a data directory that version 0.1.0 wrote, from the JSON file beside it.
 /// </summary>
 /// <remarks>
 /// Keys and values are Latin-1 strings with one character for each byte. Long values are abbreviated as <see cref="SampleValue"/>
@@ -12,8 +11,6 @@ namespace ShardForge.Tests.Compatibility;
 /// </remarks>
 internal sealed record DirectoryManifest
 {
-    private static readonly JsonSerializerOptions s_json = new() { WriteIndented = true, NewLine = "\n" };
-
     /// <summary>The wall clock time at which writing finished.</summary>
     public required DateTimeOffset Written { get; init; }
 
@@ -36,10 +33,8 @@ internal sealed record DirectoryManifest
     public List<SortedDictionary<string, string>> Undecided { get; init; } = [];
 
     public static DirectoryManifest Read(string path) =>
-        JsonSerializer.Deserialize<DirectoryManifest>(File.ReadAllText(path), s_json) ?? throw new InvalidDataException(
+        JsonSerializer.Deserialize<DirectoryManifest>(File.ReadAllText(path)) ?? throw new InvalidDataException(
             $"{path} holds nothing.");
-
-    public void Write(string path) => File.WriteAllText(path, JsonSerializer.Serialize(this, s_json) + "\n");
 }
 
 /// <summary>The complete content at a change feed position, which is given in hexadecimal.</summary>
