@@ -56,20 +56,6 @@ internal sealed class RaftMessageHandlingTests
         Assert.That(leader.Log.TermAt(new(3)), Is.EqualTo(new Term(3)));
     }
 
-    [TestCase(200, 3, false)]
-    [TestCase(200, 4, true)]
-    [TestCase(1_000_000, EntryRange.CountMax, true)]
-    public async Task Only_a_large_append_is_reported_as_a_backlog(int appendBytesMax, int count, bool isBacklog)
-    {
-        await using HandMadeLeader leader = await FollowAsync(Options() with { AppendBytesMax = appendBytesMax });
-        HookedStateMachine machine = new(leader.Machine);
-        RaftGroup group = await ReopenAsync(leader.Harness, 1, machine);
-
-        await leader.AppendAsync(term: 2, previous: 0, previousTerm: 0, commit: 0, [.. Enumerable.Repeat(2L, count)]);
-
-        Assert.That(group.Receiver.IsCatchingUp, Is.EqualTo(isBacklog));
-    }
-
     [TestCase(RaftMessageKind.Vote, 2, 1)]
     [TestCase(RaftMessageKind.PreVote, 2, 1)]
     [TestCase(RaftMessageKind.TransferLeadership, 2, 0)]

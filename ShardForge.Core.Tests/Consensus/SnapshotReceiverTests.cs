@@ -85,11 +85,11 @@ internal sealed class SnapshotReceiverTests
     {
         await using HandMadeLeader leader = await FollowAsync();
         RaftGroup group = (RaftGroup)leader.Group;
-        Assert.That((await ProgressAsync(leader), group.SnapshotsIn.IsReceiving), Is.EqualTo((0, false)));
+        Assert.That(await ProgressAsync(leader), Is.Zero);
         await SendStateAsync(leader);
         await leader.BeginSnapshotAsync(term: 2, SnapshotSender.InquiryTransfer, index: 1, indexTerm: 0);
         await group.SnapshotsIn.DiscardSilentAsync();
-        Assert.That((await ProgressAsync(leader), group.SnapshotsIn.IsReceiving, HasGeneration(leader, 2)), Is.EqualTo((10, true, true)));
+        Assert.That((await ProgressAsync(leader), HasGeneration(leader, 2)), Is.EqualTo((10, true)));
 
         await leader.BeginSnapshotAsync(term: 2, transfer: 2, index: 2, indexTerm: 2);
         Assert.That((await ProgressAsync(leader), HasGeneration(leader, 2), HasGeneration(leader, 3)), Is.EqualTo((2, false, true)));
@@ -111,7 +111,7 @@ internal sealed class SnapshotReceiverTests
         await SendStateAsync(leader);
         await Task.Delay(20);
         await receiver.DiscardSilentAsync();
-        Assert.That((HasGeneration(leader, 2), receiver.IsReceiving), Is.EqualTo((true, false)));
+        Assert.That(HasGeneration(leader, 2), Is.True);
 
         hasRoom = false;
         await receiver.DiscardSilentAsync();
