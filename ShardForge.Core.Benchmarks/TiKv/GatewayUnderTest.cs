@@ -68,7 +68,7 @@ internal sealed class GatewayUnderTest(int shardCount) : IClusterUnderTest
             WebApplicationBuilder builder = WebApplication.CreateEmptyBuilder(new());
             builder.WebHost.UseKestrelCore().ConfigureKestrel(
                 static kestrel => kestrel.Listen(IPAddress.Loopback, 0, static endpoint => endpoint.Protocols = HttpProtocols.Http2));
-            builder.Services.AddSingleton(_nodes[i]).AddShardForgeTiKv();
+            builder.Services.AddSingleton(_nodes[i]).AddShardForgeTiKv(new() { TrustLocal = true });
             WebApplication app = builder.Build();
             app.MapShardForgeTiKv();
             await app.StartAsync();

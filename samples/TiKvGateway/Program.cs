@@ -6,7 +6,7 @@ WebApplicationBuilder builder = WebApplication.CreateBuilder(args);
 
 // snippet: tikv
 builder.Services.AddShardForge(builder.Configuration);
-builder.Services.AddShardForgeTiKv();
+builder.Services.AddShardForgeTiKv(new() { TrustLocal = true });
 builder.WebHost.ConfigureKestrel(kestrel => kestrel.ListenLocalhost(2379, endpoint => endpoint.Protocols = HttpProtocols.Http2));
 
 WebApplication app = builder.Build();

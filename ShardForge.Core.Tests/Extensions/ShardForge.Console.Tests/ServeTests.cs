@@ -106,6 +106,7 @@ public sealed class ServeTests
     [TestCase("serve --data data --shards 1 --postgres 127.0.0.1:0 --http TAKEN", 2, "--http cannot listen on")]
     [TestCase("serve --data data --settings store.json", 64, "For a folder, set Folder.")]
     [TestCase("serve --data data --tikv 0.0.0.0:2379", 64, "--tikv needs a loopback address")]
+    [TestCase("serve --data data --tikv 127.0.0.1:0", 64, "pass --trust-local")]
     [TestCase("demo --data data", 64, "it takes no --data")]
     public async Task A_mistake_is_explained_without_a_stack_trace(string arguments, int code, string message)
     {

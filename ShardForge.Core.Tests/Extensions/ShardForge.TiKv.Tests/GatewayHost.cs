@@ -19,7 +19,7 @@ internal sealed class GatewayHost : IAsyncDisposable
     public ShardForgeCluster? SharedNode { get; init; }
 
     /// <summary>Settings of the section <c>ShardForgeTiKv</c>.</summary>
-    public Dictionary<string, string?> Settings { get; } = new(StringComparer.Ordinal);
+    public Dictionary<string, string?> Settings { get; } = new(StringComparer.Ordinal) { ["TrustLocal"] = "true" };
 
     public Action<KestrelServerOptions> Listen { get; init; } =
         static kestrel => kestrel.Listen(IPAddress.Loopback, 0, static endpoint => endpoint.Protocols = HttpProtocols.Http2);

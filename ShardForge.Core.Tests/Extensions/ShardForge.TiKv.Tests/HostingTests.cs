@@ -4,10 +4,13 @@ using System.Security.Claims;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Grpc.Core;
+using Microsoft.AspNetCore.Authentication;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Hosting;
+using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.Server.Kestrel.Core;
 using Microsoft.AspNetCore.Server.Kestrel.Https;
+using Microsoft.Extensions.DependencyInjection;
 using static ShardForge.Tests.TiKv.Waits;
 
 namespace ShardForge.Tests.TiKv;
@@ -18,7 +21,7 @@ public sealed class HostingTests
     private static readonly (string, string) s_remote = ("X-Test-Remote", "yes"), s_user = ("X-Test-User", "yes");
 
     [Test]
-    public async Task Without_a_policy_only_direct_callers_on_the_same_machine_are_admitted()
+    public async Task TrustLocal_admits_only_direct_callers_on_the_same_machine()
     {
         await using GatewayHost host = await new GatewayHost { Map = static app => Disguise(app).MapShardForgeTiKv() }.StartAsync();
         foreach ((string, string) header in new[] { s_remote, ("X-Forwarded-For", "127.0.0.1") })
@@ -35,10 +38,18 @@ public sealed class HostingTests
     }
 
     [Test]
+    public async Task A_gateway_that_can_admit_nobody_fails_the_start()
+    {
+        await using GatewayHost host = new() { Settings = { ["TrustLocal"] = null } };
+        Assert.That((await Assert.ThrowsAsync<ConfigurationException>(host.StartAsync))?.Message, Does.Contain("TrustLocal"));
+    }
+
+    [Test]
     public async Task A_policy_decides_for_every_caller()
     {
         await using GatewayHost host = await new GatewayHost
         {
+            Settings = { ["TrustLocal"] = null },
             Map = static app =>
             {
                 Disguise(app).UseAuthorization();
@@ -50,7 +61,7 @@ public sealed class HostingTests
     }
 
     [Test]
-    public async Task A_client_certificate_that_the_server_accepts_admits_another_machine()
+    public async Task A_client_certificate_admits_its_holder_if_it_is_accepted([Values] bool isByHandler)
     {
         using X509Certificate2 server = CreateCertificate("server"), friend = CreateCertificate("friend");
         using X509Certificate2 other = CreateCertificate("other");
@@ -59,13 +70,20 @@ public sealed class HostingTests
             Listen = kestrel => kestrel.Listen(IPAddress.Loopback, 0, endpoint => endpoint.UseHttps(server, https =>
             {
                 (https.ClientCertificateMode, https.HandshakeTimeout) = (ClientCertificateMode.AllowCertificate, Limit);
-                https.ClientCertificateValidation = (given, _, _) => given.Thumbprint == friend.Thumbprint;
+                https.ClientCertificateValidation = (given, _, _) => isByHandler || given.Thumbprint == friend.Thumbprint;
             })),
+            Settings = { ["TrustLocal"] = null },
+            AddServices = services => services.AddAuthenticationCore(schemes =>
+            {
+                if (isByHandler)
+                    schemes.AddScheme<CertificateAuthenticationHandler>("certificate", displayName: null);
+            }),
             Map = static app => Disguise(app).MapShardForgeTiKv(),
         }.StartAsync();
         Assert.That(await IsAdmittedAsync(host, With(friend), s_remote));
         Assert.That(await IsAdmittedAsync(host, With(other), s_remote), Is.False);
         Assert.That(await IsAdmittedAsync(host, With(certificate: null), s_remote), Is.False);
+        Assert.That(await IsAdmittedAsync(host, With(certificate: null)), Is.False, "a user of the same machine");
         Assert.That(host.Node.GetStatus().Nodes[0].Gateways["TiKV"], Is.EqualTo(host.Url));
 
         SslClientAuthenticationOptions With(X509Certificate2? certificate) => new()
@@ -150,5 +168,24 @@ public sealed class HostingTests
         using X509Certificate2 created = new CertificateRequest($"CN={name}", key, HashAlgorithmName.SHA256)
             .CreateSelfSigned(DateTimeOffset.UtcNow.AddDays(-1), DateTimeOffset.UtcNow.AddDays(1));
         return X509CertificateLoader.LoadPkcs12(created.Export(X509ContentType.Pkcs12), password: null);
+    }
+
+    /// <summary>Stands for ASP.NET Core's handler of this name, which is a package of its own.</summary>
+    public sealed class CertificateAuthenticationHandler : IAuthenticationHandler
+    {
+        private AuthenticateResult _result = AuthenticateResult.Fail("The certificate is a stranger's.");
+
+        public Task InitializeAsync(AuthenticationScheme scheme, HttpContext context)
+        {
+            if (context.Connection.ClientCertificate?.Subject is "CN=friend")
+                _result = AuthenticateResult.Success(new(new ClaimsPrincipal(new ClaimsIdentity(scheme.Name)), scheme.Name));
+            return Task.CompletedTask;
+        }
+
+        public Task<AuthenticateResult> AuthenticateAsync() => Task.FromResult(_result);
+
+        public Task ChallengeAsync(AuthenticationProperties? properties) => Task.CompletedTask;
+
+        public Task ForbidAsync(AuthenticationProperties? properties) => Task.CompletedTask;
     }
 }

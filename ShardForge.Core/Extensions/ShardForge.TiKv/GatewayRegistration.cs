@@ -2,7 +2,11 @@ using System.Net;
 using Microsoft.AspNetCore.Hosting.Server;
 using Microsoft.AspNetCore.Hosting.Server.Features;
 using Microsoft.AspNetCore.Http;
+using Microsoft.AspNetCore.HttpOverrides;
+using Microsoft.AspNetCore.Routing;
+using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Options;
 using ShardForge.Admin;
 using ShardForge.TiKv.Calls;
 using ShardForge.TiKv.Driver;
@@ -12,7 +16,7 @@ namespace ShardForge.TiKv;
 /// <summary>Finds the gateway's address once the web server has started, and reports it with the gateway's problems to the node.</summary>
 internal sealed class GatewayRegistration(
     ShardForgeCluster node, IServer server, ShardForgeTiKvOptions options, GatewayMethods methods, GatewayMemory memory,
-    OpenStreams streams) : IHostedLifecycleService, IGateway, IDisposable
+    OpenStreams streams, IServiceProvider services) : IHostedLifecycleService, IGateway, IDisposable
 {
     private static readonly TimeSpan s_probeLimit = TimeSpan.FromSeconds(30);
 
@@ -41,6 +45,8 @@ internal sealed class GatewayRegistration(
     {
         if (!methods.IsMapped)
             return;
+        if (AdmitsNobody())
+            throw new ConfigurationException(nameof(options.TrustLocal), $"The TiKV gateway can admit nobody. {CallAdmission.Remedy}");
         Uri? url = options.AdvertisedUrl ?? await FindEndpointAsync(cancellationToken).ConfigureAwait(false);
         Address = url is null ? null : $"{url.Scheme}://{url.Host}:{url.Port}";
         _registration = node.RegisterGateway(this);
@@ -89,6 +95,14 @@ internal sealed class GatewayRegistration(
             return true;
         }
     }
+
+    /// <summary>Whether the gateway has no trust in this machine, no policy, and no way to get a client's certificate.</summary>
+    private bool AdmitsNobody() => !options.TrustLocal
+        && server.Features.Get<IServerAddressesFeature>()?.Addresses is { Count: > 0 } addresses
+        && !addresses.Any(static address => address.StartsWith("https:", StringComparison.OrdinalIgnoreCase))
+        && services.GetService<IConfigureOptions<CertificateForwardingOptions>>() is null
+        && !services.GetRequiredService<EndpointDataSource>().Endpoints.Any(static endpoint =>
+            endpoint.Metadata.GetMetadata<ShardForgeTiKvOptions>() is not null && CallAdmission.HasPolicy(endpoint));
 
     /// <summary>Prefers an endpoint with HTTP/2 and without TLS, because such an endpoint is of no use except for gRPC.</summary>
     private async Task<Uri?> FindEndpointAsync(CancellationToken cancellationToken)

@@ -16,7 +16,8 @@ public static class ShardForgeTiKvEndpointExtensions
     /// </summary>
     /// <param name="endpoints">The application, which has called <c>AddShardForgeTiKv</c>.</param>
     /// <returns>A builder for adding a policy, such as <c>RequireAuthorization("services")</c>. Without a policy, the gateway admits
-    /// callers on the same machine, and callers with a client certificate that the web server has accepted.</returns>
+    /// callers with a client certificate that the application accepts, and with <see cref="ShardForgeTiKvOptions.TrustLocal"/> those on
+    /// the same machine. The application does not start if its gateway can admit nobody.</returns>
     /// <exception cref="ConfigurationException">A setting in the section <c>ShardForgeTiKv</c> is unknown or invalid.</exception>
     /// <exception cref="InvalidOperationException"><c>AddShardForgeTiKv</c> was not called.</exception>
     /// <example><code>
@@ -28,11 +29,12 @@ public static class ShardForgeTiKvEndpointExtensions
         GatewayMemory memory = endpoints.ServiceProvider.GetService<GatewayMemory>()
             ?? throw new InvalidOperationException("Call builder.Services.AddShardForgeTiKv() before MapShardForgeTiKv().");
         CallDeadline deadline = endpoints.ServiceProvider.GetRequiredService<CallDeadline>();
-        IEndpointConventionBuilder gateway = endpoints.MapGrpcService<GatewayService>();
+        ShardForgeTiKvOptions options = endpoints.ServiceProvider.GetRequiredService<ShardForgeTiKvOptions>();
+        IEndpointConventionBuilder gateway = endpoints.MapGrpcService<GatewayService>().WithMetadata(options);
         gateway.Add(endpoint =>
         {
             RequestDelegate next = endpoint.RequestDelegate!;
-            endpoint.RequestDelegate = context => CallAdmission.InvokeAsync(context, next, memory, deadline);
+            endpoint.RequestDelegate = context => CallAdmission.InvokeAsync(context, next, memory, deadline, options.TrustLocal);
         });
         return gateway;
     }

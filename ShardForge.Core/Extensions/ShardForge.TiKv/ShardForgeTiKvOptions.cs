@@ -13,6 +13,12 @@ public sealed record ShardForgeTiKvOptions
     /// </summary>
     public Uri? AdvertisedUrl { get; init; }
 
+    /// <summary>
+    /// Whether callers on this machine are admitted without a credential, so that each of its users can read and write all keys. A call
+    /// that a proxy has marked as forwarded is not local. Default false.
+    /// </summary>
+    public bool TrustLocal { get; init; }
+
     /// <summary>The largest request, and the most keys and values in one answer, in bytes. From 1 KiB to 512 MiB; default 64 MiB.</summary>
     public int MessageBytesMax { get; init; } = 64 * 1024 * 1024;
 
@@ -74,12 +80,14 @@ public sealed record ShardForgeTiKvOptions
     private ShardForgeTiKvOptions With(string key, string text)
     {
         return Is(nameof(AdvertisedUrl)) ? this with { AdvertisedUrl = new Uri(text) }
+            : Is(nameof(TrustLocal)) ? this with { TrustLocal = SettingText.ParseSwitch(text) }
             : Is(nameof(MessageBytesMax)) ? this with { MessageBytesMax = SettingText.ParseBytes<int>(text) }
             : Is(nameof(MemoryBytesMax)) ? this with { MemoryBytesMax = SettingText.ParseSize(text) }
             : Is(nameof(StreamCommandsMax)) ? this with { StreamCommandsMax = SettingText.ParseCount(text) }
             : Is(nameof(MapHealthService)) ? this with { MapHealthService = SettingText.ParseSwitch(text) }
             : throw new ConfigurationException(key, $"{Section}:{key} is not a setting. The settings are {nameof(AdvertisedUrl)}, "
-                + $"{nameof(MessageBytesMax)}, {nameof(MemoryBytesMax)}, {nameof(StreamCommandsMax)} and {nameof(MapHealthService)}.");
+                + $"{nameof(TrustLocal)}, {nameof(MessageBytesMax)}, {nameof(MemoryBytesMax)}, {nameof(StreamCommandsMax)} and "
+                + $"{nameof(MapHealthService)}.");
 
         bool Is(string setting) => key.Equals(setting, StringComparison.OrdinalIgnoreCase);
     }

@@ -18,7 +18,7 @@ internal static class ServeCommand
     {
         ServeFlags flags = new();
         Option<IPEndPoint?> http = Address("--http", "Serve the web console, /live and /ready here.");
-        Option<IPEndPoint?> tikv = Address("--tikv", "Serve TiKV's RawKV clients on this loopback address.");
+        Option<IPEndPoint?> tikv = Address("--tikv", "Serve TiKV's RawKV clients on this loopback address. It needs --trust-local.");
         Option<bool> allowActions = new("--allow-actions") { Description = "Let the console change the cluster." };
         Option<bool> showData = new("--show-data") { Description = "Let the console show keys and offer its SQL editor." };
         ToolCommand command = new("serve", "Runs a node with the PostgreSQL listener and the web console, until Ctrl+C or SIGTERM.",
@@ -36,6 +36,12 @@ internal static class ServeCommand
             if (session.Get(tikv) is { } open && !IPAddress.IsLoopback(open.Address))
                 throw new UsageException("--tikv needs a loopback address, because serve cannot authenticate TiKV's clients.");
             IConfiguration settings = flags.ReadSettings(session);
+            if (session.Get(tikv) is not null && !TiKvServer.TrustsLocal(settings))
+            {
+                throw new UsageException("--tikv lets every user of this machine read and write all keys. To allow that, pass "
+                    + "--trust-local, or set ShardForgeTiKv__TrustLocal=true, which leaves SQL its passwords.");
+            }
+
             using ILoggerFactory loggers = NodeServer.CreateLoggers(settings, LogLevel.Warning);
             using ServedStores stores = new();
             ShardForgeConfig config = flags.ReadConfig(session, settings).OpenBackupStores(stores.Open).OpenColdStore(stores.Open);

@@ -59,6 +59,8 @@ internal sealed class ServeFlags
             .Append((Setting: nameof(ShardForgeConfig.DataDirectory), Value: session.DataDirectory))
             .Where(static flag => flag.Value is not null)
             .Select(static flag => KeyValuePair.Create($"{Section}:{flag.Setting}", flag.Value));
+        if (session.Get(_trustLocal))
+            flags = flags.Append(new(TiKvServer.TrustLocalKey, bool.TrueString));
         return sources.AddEnvironmentVariables().AddInMemoryCollection(flags).Build();
     }
 

@@ -13,9 +13,15 @@ namespace ShardForge.Cli.Serving;
 /// <summary>The gRPC server of <c>serve --tikv</c>.</summary>
 internal sealed class TiKvServer(WebApplication app) : IAsyncDisposable
 {
+    public const string TrustLocalKey = "ShardForgeTiKv:TrustLocal";
+
     private static readonly TimeSpan s_stopLimit = TimeSpan.FromSeconds(10);
 
     public string Address => app.Urls.First();
+
+    /// <summary>Whether the settings ask for trust in this machine. The gateway itself reports a value that it cannot read.</summary>
+    public static bool TrustsLocal(IConfiguration settings) =>
+        settings[TrustLocalKey] is { } text && !text.Equals(bool.FalseString, StringComparison.OrdinalIgnoreCase);
 
     public static async Task<TiKvServer> StartAsync(
         ShardForgeCluster node, IConfiguration settings, ILoggerFactory loggers, IPEndPoint address)
