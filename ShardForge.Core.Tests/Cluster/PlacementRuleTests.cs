@@ -72,7 +72,7 @@ public sealed class PlacementRuleTests
     public async Task The_replicas_of_a_dead_node_are_rebuilt_after_the_set_time_and_the_node_can_return()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(Mortal with { Nodes = 4, ShardCount = 2 });
-        Assert.That(await cluster[0].Settings.GetAsync(ClusterSetting.ReplaceAfter), Is.Null);
+        Assert.That(await cluster[0].Settings.GetAsync(ClusterSetting.ReplaceAfter), Is.EqualTo(TimeSpan.FromMinutes(10)));
         await UntilServedAsync(() => cluster[0].PutAsync("k", "v").AsTask());
         await UntilServedAsync(() => cluster[0].Settings.SetAsync("node.replace-after", "1s"));
 

@@ -96,6 +96,44 @@ public sealed class DeploymentPlannerTests
         Assert.That(model.State.FindNode(node.NodeId)!.IsRemoved, Is.EqualTo(mayRejoin));
     }
 
+    [TestCase(4, 9, null, null, false)]
+    [TestCase(4, 10, null, null, true)]
+    [TestCase(3, 10, null, null, false)]
+    [TestCase(7, 10, "n2", null, false)]
+    [TestCase(7, 10, "n2", "00:10:00", true)]
+    [TestCase(4, 1_000, null, "none", false)]
+    public void A_dead_node_is_replaced_after_ten_minutes_if_it_is_the_only_one_and_another_can_take_over(
+        int nodes, int minutes, string? second, string? setting, bool isReplaced)
+    {
+        Model model = new(nodes, 3);
+        if (setting is not null)
+            model.Apply(new SetSettingCommand(ClusterSetting.ReplaceAfter.Name, setting, null, default, "test"));
+        model.Gone["n1"] = TimeSpan.FromMinutes(minutes);
+        if (second is not null)
+            model.Gone[second] = TimeSpan.Zero;
+        int before = CountOnDead();
+
+        for (int round = 0; round < 50; round++)
+            model.Step(static () => true);
+
+        Assert.That(CountOnDead(), isReplaced ? Is.LessThan(before) : Is.EqualTo(before));
+
+        int CountOnDead() => model.State.Shards.Count(static shard => shard.Group.Replicas.Any(static replica => replica.NodeId == "n1"));
+    }
+
+    [Test]
+    public void A_node_that_was_replaced_does_not_keep_the_next_dead_one_from_being_replaced()
+    {
+        Model model = new(7, 3);
+        foreach (string dead in (string[])["n1", "n2"])
+        {
+            model.Gone[dead] = TimeSpan.FromMinutes(10);
+            for (int round = 0; round < 50; round++)
+                model.Step(static () => true);
+            Assert.That(model.State.HasReplicasOn(dead), Is.False, dead);
+        }
+    }
+
     private sealed class Model
     {
         public Model(int nodes, int factor, int inMemory = 0)

@@ -49,7 +49,7 @@ internal sealed record ClusterState
         Settings.GrowsReplication ? Placement.DefaultReplicationFactor : Settings.ReplicationFactor);
 
     /// <summary>How long a node may be unreachable before its replicas are rebuilt elsewhere, or null if they never are.</summary>
-    public TimeSpan? ReplaceAfter => ChangedSettings.Get(ClusterSetting.ReplaceAfter, otherwise: null);
+    public TimeSpan? ReplaceAfter => ChangedSettings.Get(ClusterSetting.ReplaceAfter, otherwise: TimeSpan.FromMinutes(10));
 
     /// <summary>All nodes, including removed ones, in the ordinal order of their ids.</summary>
     public required IReadOnlyList<NodeInfo> Nodes { get; init; }

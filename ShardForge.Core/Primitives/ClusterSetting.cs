@@ -81,7 +81,8 @@ public abstract class ClusterSetting
 
     /// <summary>
     /// <c>node.replace-after</c>: how long a node may be unreachable before its replicas are rebuilt on other nodes. The node stays a
-    /// member. With null, the default, its replicas stay until it is removed.
+    /// member. The default is ten minutes, and applies only while no second node with replicas is down. With null, the replicas of a node
+    /// that has crashed stay until it is removed.
     /// </summary>
     public static ClusterSetting<TimeSpan?> ReplaceAfter { get; } = new("node.replace-after", "1 second to 365 days, or none",
         "After how long the replicas of a dead node are rebuilt on the others.",

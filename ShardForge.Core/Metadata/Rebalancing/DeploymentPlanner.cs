@@ -17,7 +17,19 @@ internal static class DeploymentPlanner
     private static readonly TimeSpan s_patience = TimeSpan.FromMinutes(10);
 
     /// <summary>After how long the replicas of an unreachable node are rebuilt elsewhere, or null if they never are.</summary>
-    public static TimeSpan? GraceOf(ClusterState state, NodeInfo node) => state.ReplaceAfter ?? (node.Stop is null ? null : s_stopGrace);
+    /// <remarks>
+    /// By default, that happens only to the one node with replicas that is down. Several at once are more likely cut off than dead, and
+    /// copying all their data would fill and slow the nodes on which the cluster then depends.
+    /// </remarks>
+    public static TimeSpan? GraceOf(ClusterState state, NodeInfo node, Func<string, bool> isReachable)
+    {
+        if (state.ChangedSettings.Find(ClusterSetting.ReplaceAfter.Name)?.Value is not null)
+            return state.ReplaceAfter ?? (node.Stop is null ? null : s_stopGrace);
+        if (node.Stop is not null)
+            return s_stopGrace;
+        return state.NodesExcept(node.NodeId).Any(other => !isReachable(other.NodeId) && state.HasReplicasOn(other.NodeId))
+            ? null : state.ReplaceAfter;
+    }
 
     /// <param name="state">The current cluster state.</param>
     /// <param name="goneFor">The nodes that the planning node cannot reach, and for how long.</param>
@@ -25,9 +37,10 @@ internal static class DeploymentPlanner
     public static IReadOnlyList<MetadataCommand> Plan(
         ClusterState state, IReadOnlyDictionary<string, TimeSpan> goneFor, HomeLayout? homes = null)
     {
-        StopPlanner stops = new(state, nodeId => !goneFor.ContainsKey(nodeId));
+        StopPlanner stops = new(state, IsUp);
         HashSet<string> unlisted = NodeListing.FindUnlisted(state, stops.Stays);
-        HashSet<string> overdue = [.. state.Nodes.Where(node => IsGoneFor(node, GraceOf(state, node))).Select(static node => node.NodeId)];
+        HashSet<string> overdue = [.. state.Nodes.Where(node => !IsUp(node.NodeId) && IsGoneFor(node, GraceOf(state, node, IsUp)))
+            .Select(static node => node.NodeId)];
 
         // An unlisted node is emptied like one that is being removed. But its process still serves the application, so it stays a member
         // until it stops, and it gets replicas again if the deployment is rolled back.
@@ -44,6 +57,8 @@ internal static class DeploymentPlanner
                 .Select(static node => new ForgetNodeCommand(node.NodeId, node.InstanceId, node.OpenCounter)),
         ];
 
+        bool IsUp(string nodeId) => !goneFor.ContainsKey(nodeId);
+
         bool IsGoneFor(NodeInfo node, TimeSpan? time) => goneFor.TryGetValue(node.NodeId, out TimeSpan gone) && gone >= time;
 
         TimeSpan? PatienceWith(NodeInfo node)
@@ -56,7 +71,7 @@ internal static class DeploymentPlanner
                 return null;
             if (!state.MayHoldReplicas(node))
                 return node.Stop is null ? s_patience : TimeSpan.Zero;
-            return node.Stop is not null && !IsExpected(node) ? GraceOf(state, node) : null;
+            return node.Stop is not null && !IsExpected(node) ? GraceOf(state, node, IsUp) : null;
         }
 
         bool IsSuperseded(NodeInfo node) => state.NodesExcept(node.NodeId).Any(other => other.Address == node.Address);

@@ -81,7 +81,8 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
 
             if (!core.IsReachable(id))
             {
-                string replaced = DeploymentPlanner.GraceOf(state, node) is { } after && state.HasReplicasOn(id)
+                string replaced = DeploymentPlanner.GraceOf(state, node, core.IsReachable) is { } after && state.HasReplicasOn(id)
+                    && state.NodesExcept(id).Count() >= state.ReplicationFactor
                     ? $" After {after:c}, its replicas are rebuilt on other nodes if enough are left." : "";
 
                 // Only the leaders that this node reaches report who needs a snapshot.
