@@ -452,7 +452,7 @@ internal sealed class NodeRuntime
 
         return state =>
         {
-            bool mayLease = state.Nodes.Count > 1;
+            bool mayLease = state.Nodes.Count > 1 && !ReadConfirmation.IsOn;
             lease.Enable(mayLease);
             tables.Leases.Enable(mayLease && state.HistoryWindow >= TableLeases.HistoryWindowMin);
         };
