@@ -53,6 +53,9 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
 
     public RaftNodeOptions Options { get; }
 
+    /// <summary>The clock of the leaders' leases, and so of <see cref="Entries.Follower.AnsweredSend"/>.</summary>
+    public LeaseClock LeaseClock { get; } = new();
+
     public IEnumerable<IRaftGroup> Groups => _groups.Values;
 
     /// <summary>

@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
@@ -16,7 +15,7 @@ namespace ShardForge.Routing;
 ///                                                   └─ older, or not known ─► read at the leaders, now;
 ///                                                                             the replicas ask for a later C meanwhile
 /// </code>
-/// <para>The age of C is measured on this machine's monotonic clock alone (R03). A timestamp r that was requested at local time s is above
+/// <para>The age of C is measured on this machine's lease clock alone (R03). A timestamp r that was requested at local time s is above
 /// every write acknowledged before s (R02, R06). If r is at or below C, a read at C sees all those writes, so it is no staler than the time
 /// elapsed since s.</para>
 /// <para>While such reads arrive, the node asks the leaders for a later C about three times per staleness bound, with at most one request
@@ -30,6 +29,7 @@ internal sealed class BoundedStalenessReads(Router router, NearestReadSettings s
     private const int MomentsMax = 64, AsksInBound = 3;
     private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(5);
 
+    private readonly LeaseClock _clock = new();
     private readonly Lock _gate = new();
     private readonly Queue<(Timestamp Timestamp, long Moment)> _moments = new();     // ascending
     private readonly ConcurrentDictionary<ShardId, long> _asked = new();
@@ -72,7 +72,7 @@ internal sealed class BoundedStalenessReads(Router router, NearestReadSettings s
             }
         }
 
-        return moment is { } since ? Stopwatch.GetElapsedTime(since) : null;
+        return moment is { } since ? _clock.GetElapsedTime(since) : null;
     }
 
     private void Note(Timestamp timestamp, long moment)
@@ -90,8 +90,8 @@ internal sealed class BoundedStalenessReads(Router router, NearestReadSettings s
 
     private void AskLater(ShardId shard)
     {
-        long now = Stopwatch.GetTimestamp();
-        if (_asked.TryGetValue(shard, out long before) && Stopwatch.GetElapsedTime(before, now) < s_pause)
+        long now = _clock.GetTimestamp();
+        if (_asked.TryGetValue(shard, out long before) && _clock.GetElapsedTime(before, now) < s_pause)
             return;
         if (!_asking.TryAdd(shard, true))
             return;
@@ -104,7 +104,7 @@ internal sealed class BoundedStalenessReads(Router router, NearestReadSettings s
         try
         {
             using Deadline deadline = settings.StartBackground();
-            long moment = Stopwatch.GetTimestamp();
+            long moment = _clock.GetTimestamp();
             Timestamp fresh = await settings.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
             Note(fresh, moment);
             TransactionRequest request =

@@ -37,6 +37,9 @@ internal sealed class TransactionContext
 
     public required TimeProvider TimeProvider { get; init; }
 
+    /// <summary>Measures how long ago a transaction last knew that it had its locks.</summary>
+    public LeaseClock LeaseClock => field ??= new(TimeProvider);
+
     public required ITimestampSource Timestamps { get; init; }
 
     /// <summary>Starts the deadline of background work, which also ends when the node stops.</summary>

@@ -40,10 +40,10 @@ internal sealed class LeaderHeartbeats(RaftGroup group)
     {
         if (group.Leader.Current is not { } leadership || group.IsStopped)
             return;
-        long now = Stopwatch.GetTimestamp();
+        long now = group.Node.LeaseClock.GetTimestamp();
         LogIndex last = _log.LastIndex, commit = group.Log.Committed, overdue = _lastAtBeat < last ? _lastAtBeat : last;
         _lastAtBeat = last;
-        bool isSilent = !IsLogMoving(now, isLogGrowing), needsRound = commit < overdue
+        bool isSilent = !IsLogMoving(Stopwatch.GetTimestamp(), isLogGrowing), needsRound = commit < overdue
             || !leadership.HasLease(now, Ticks.Of(group.Node.ElectionTimeoutMin / 2)) || !leadership.MajorityHasRoom;
         foreach (RaftPeer peer in group.Members.View.Remote)
         {
@@ -65,17 +65,16 @@ internal sealed class LeaderHeartbeats(RaftGroup group)
 
     /// <summary>Handles a follower's response to a heartbeat.</summary>
     /// <param name="header">The response's header.</param>
-    /// <param name="sentAt">When the heartbeat was sent, on this node's stopwatch.</param>
+    /// <param name="sentAt">When the heartbeat was sent, on this node's lease clock.</param>
     /// <param name="taken">The last entry that the follower has received but not acknowledged, or 0.</param>
     public void OnHeartbeatAck(in RaftHeader header, long sentAt, LogIndex taken)
     {
-        long now = Stopwatch.GetTimestamp();
         if (group.Leader.In(header.Term) is not { } leadership || group.Members.View.FindRemote(header.Sender) is not { } peer
-            || sentAt > now)
+            || sentAt > group.Node.LeaseClock.GetTimestamp())
             return;
         Follower follower = leadership.Of(peer.Ordinal);
         follower.OnAnswered(sentAt);
-        follower.OnReceived(taken, now);
+        follower.OnReceived(taken, Stopwatch.GetTimestamp());
     }
 
     /// <summary>
@@ -87,7 +86,7 @@ internal sealed class LeaderHeartbeats(RaftGroup group)
     /// sends no entries that would reveal it (R34).
     /// </remarks>
     public bool HasJustAnswered(Follower follower) => !group.Leader.IsConfirming && !follower.HasNoRoom
-        && follower.AnsweredSend > Stopwatch.GetTimestamp() - Ticks.Of(
+        && follower.AnsweredSend > group.Node.LeaseClock.GetTimestamp() - Ticks.Of(
             group.Node.ElectionTimeoutMin * Math.Min(1.25 * group.Options.HeartbeatFraction, 0.5));
 
     /// <summary>

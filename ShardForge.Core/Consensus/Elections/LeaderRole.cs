@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using ShardForge.Consensus.Members;
 
 namespace ShardForge.Consensus.Elections;
@@ -102,7 +101,7 @@ internal sealed class LeaderRole(RaftGroup group)
     /// <inheritdoc cref="IRaftGroup.HasLease"/>
     public bool HasLease(Term term) =>
         In(term) is { } leadership && !group.IsStopped
-        && (leadership.LeadsAlone || leadership.HasLease(Stopwatch.GetTimestamp(), _leaseTicks));
+        && (leadership.LeadsAlone || leadership.HasLease(group.Node.LeaseClock.GetTimestamp(), _leaseTicks));
 
     /// <inheritdoc cref="IRaftGroup.ConfirmLeadershipAsync"/>
     public async ValueTask<LogIndex?> ConfirmAsync(Term term, CancellationToken cancellationToken)
@@ -111,7 +110,7 @@ internal sealed class LeaderRole(RaftGroup group)
             return null;
         if (!group.Members.View.IsAlone)
         {
-            long askedAt = Stopwatch.GetTimestamp();
+            long askedAt = group.Node.LeaseClock.GetTimestamp();
             Interlocked.Increment(ref _confirmations);
             try
             {

@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.Members;
 using ShardForge.Consensus.Messages;
@@ -70,7 +69,7 @@ internal sealed class LeadershipTransfer(RaftGroup group)
     private RaftPeer? PickSuccessor(RaftLeadership leadership, ReplicaId? target)
     {
         RaftPeer? best = null;
-        long recently = Stopwatch.GetTimestamp() - Ticks.Of(group.Node.ElectionTimeoutMin);
+        long recently = group.Node.LeaseClock.GetTimestamp() - Ticks.Of(group.Node.ElectionTimeoutMin);
         foreach (RaftPeer peer in group.Members.View.Remote)
         {
             bool isCandidate = leadership.Of(peer.Ordinal).AnsweredSend > recently && (target is null || peer.Member.Replica == target);

@@ -9,7 +9,7 @@ namespace ShardForge.Consensus.Elections;
 /// <remarks>
 /// <para>The lease (R04): a follower that accepts an append promises not to help elect another leader for the minimum election timeout. If
 /// a majority has answered requests sent at time t, and that timeout is 300 ms, nobody can be elected before t + 300 ms. The lease ends
-/// after 4/5 of that, at t + 240 ms. The lease is counted from the send time on the <see cref="System.Diagnostics.Stopwatch"/>, so a slow
+/// after 4/5 of that, at t + 240 ms. The lease is counted from the send time on the <see cref="LeaseClock"/>, so a slow
 /// response shortens the lease but never endangers it. The leader counts towards the majority.</para>
 /// <para>DotNext's lease is not used, because it is ended by a timer, which a busy thread pool can delay by seconds.</para>
 /// <para>The class is thread-safe. <see cref="Token"/> is cancelled synchronously at the step-down, before any entry of another leader is
@@ -105,7 +105,7 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
         return LeaseEnd(leaseTicks) > now && !IsOver;
     }
 
-    /// <summary>Whether a majority has answered, in this term, requests that were sent at or after a stopwatch time.</summary>
+    /// <summary>Whether a majority has answered, in this term, requests that were sent at or after a time of the lease clock.</summary>
     public bool WasAnsweredSince(long moment) => LeaseEnd(leaseTicks: 0) >= moment;
 
     /// <summary>Refuses further proposals, so that the target of a leadership transfer can catch up.</summary>

@@ -26,7 +26,7 @@ internal sealed class Follower
     /// <summary>The follower's durable match index, or 0 until it has accepted an append in this term.</summary>
     public LogIndex Matched => new(Volatile.Read(ref _matched));
 
-    /// <summary>The stopwatch time at which the newest answered request was sent, or 0 if none was answered in this term.</summary>
+    /// <summary>The lease clock's time at which the newest answered request was sent, or 0 if none was answered in this term.</summary>
     public long AnsweredSend => Volatile.Read(ref _answeredSend);
 
     /// <summary>Whether the follower reported a full disk (R34).</summary>

@@ -150,7 +150,7 @@ internal sealed class ReplicationRounds(RaftGroup group)
             cancellationToken.ThrowIfCancellationRequested();
         }
 
-        long sentAt = Stopwatch.GetTimestamp();
+        long sentAt = group.Node.LeaseClock.GetTimestamp();
         int bytes = message.Length;
         TimeSpan limit = isInRound ? TimeLimit(bytes) : TimeLimit(bytes) + (group.Node.ElectionTimeoutMax * 10);
         using PeerBuffer reply = await peer.RequestAsync(message, bulk: !isInRound, limit, cancellationToken).ConfigureAwait(false);
@@ -195,7 +195,7 @@ internal sealed class ReplicationRounds(RaftGroup group)
 
     /// <param name="peer">The follower that answered.</param>
     /// <param name="term">The term of the append.</param>
-    /// <param name="sentAt">The stopwatch time at which the append was sent.</param>
+    /// <param name="sentAt">The time on the lease clock at which the append was sent.</param>
     /// <param name="matched">The follower's new match index, or 0 if its answer does not show one.</param>
     /// <param name="hasRoom">Whether the follower's disk has space (R34).</param>
     private void OnAnswered(RaftPeer peer, Term term, long sentAt, LogIndex matched, bool hasRoom)

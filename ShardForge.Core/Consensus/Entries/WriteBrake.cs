@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using ShardForge.Consensus.Members;
 
 namespace ShardForge.Consensus.Entries;
@@ -30,7 +29,7 @@ internal sealed class WriteBrake(RaftGroup group)
             return;
         try
         {
-            if (Stopwatch.GetElapsedTime(_reviewed.At) >= group.Options.HealthInterval / 2)
+            if (group.Node.LeaseClock.GetElapsedTime(_reviewed.At) >= group.Options.HealthInterval / 2)
                 Volatile.Write(ref _pausePercent, ReviewFollowers());
         }
         finally
@@ -43,7 +42,7 @@ internal sealed class WriteBrake(RaftGroup group)
     {
         long written = Interlocked.Exchange(ref _appliedBytes, 0);
         (long since, LogIndex commit) = _reviewed;
-        _reviewed = (Stopwatch.GetTimestamp(), group.Log.Committed);
+        _reviewed = (group.Node.LeaseClock.GetTimestamp(), group.Log.Committed);
         if (group.Leader.Current is not { } leadership)
             return 0;
         int percent = 0;

@@ -95,7 +95,7 @@ internal sealed class MemberChanges(RaftGroup group)
         long begun = Stopwatch.GetTimestamp();
         while (true)
         {
-            long recently = Stopwatch.GetTimestamp() - Ticks.Of(group.Node.ElectionTimeoutMin);
+            long recently = group.Node.LeaseClock.GetTimestamp() - Ticks.Of(group.Node.ElectionTimeoutMin);
             if (members.Count(Answers) > members.Count / 2)
                 return true;
             if (Stopwatch.GetElapsedTime(begun) > group.Node.ElectionTimeoutMax * 2)

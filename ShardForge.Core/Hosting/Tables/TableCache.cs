@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
+using ShardForge.Common;
 using ShardForge.Hosting.Tables;
 
 namespace ShardForge.Hosting;
@@ -28,7 +29,7 @@ public sealed class TableCache<TKey, TValue>
         (_provider, _load, _node) = (provider, load, provider.GetRequiredService<ShardForgeCluster>());
         Type[] keyTypes = typeof(TKey).IsAssignableTo(typeof(System.Runtime.CompilerServices.ITuple))
             ? typeof(TKey).GenericTypeArguments : [typeof(TKey)];
-        Contents = new CacheContents(options, keyTypes, _node.Node.Config.TimeProvider);
+        Contents = new CacheContents(options, keyTypes, new LeaseClock(_node.Node.Config.TimeProvider));
     }
 
     /// <summary>The number of values that the cache holds, including those that are being loaded.</summary>

@@ -11,7 +11,7 @@ internal sealed class TransactionLease(TransactionContext context, ClientTransac
     private static readonly TimeSpan s_askPause = TimeSpan.FromMilliseconds(100), s_askLimit = TimeSpan.FromMilliseconds(500);
 
     private ulong _number;
-    private long _confirmedAt = begun;
+    private long _confirmedAt = begun + context.LeaseClock.Gained;
 
     /// <summary>The lease's number, or zero if the transaction has taken no lock.</summary>
     public ulong Number => Volatile.Read(ref _number);
@@ -64,9 +64,9 @@ internal sealed class TransactionLease(TransactionContext context, ClientTransac
     /// </summary>
     public async ValueTask ConfirmAsync()
     {
-        if (_number != 0 && context.TimeProvider.GetElapsedTime(_confirmedAt) > s_young)
+        if (_number != 0 && context.LeaseClock.GetElapsedTime(_confirmedAt) > s_young)
         {
-            long asked = context.TimeProvider.GetTimestamp();
+            long asked = context.LeaseClock.GetTimestamp();
             await context.LockLease!.RefreshAsync().ConfigureAwait(false);
             _confirmedAt = asked;
         }

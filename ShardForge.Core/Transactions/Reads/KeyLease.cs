@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using ShardForge.Common;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
@@ -9,7 +8,7 @@ namespace ShardForge.Transactions.Reads;
 /// <remarks>
 /// <see cref="KeyLeaseGrants"/> is the leader's side. The lease is requested and renewed in the background by the reads that would use it,
 /// so no read waits for it. It is kept for a minute after the last read, and then an idle node sends nothing. Time is measured on the
-/// monotonic clock (R03). Thread-safe.
+/// lease clock (R03). Thread-safe.
 /// </remarks>
 internal sealed class KeyLease(TransactionContext context, byte[] key, string nodeId)
 {
@@ -18,6 +17,7 @@ internal sealed class KeyLease(TransactionContext context, byte[] key, string no
 
     private static readonly TimeSpan s_keptFor = TimeSpan.FromMinutes(1);
 
+    private readonly LeaseClock _clock = new();
     private readonly Lock _gate = new();
     private volatile Grant? _grant;
     private volatile bool _isEnabled;
@@ -43,7 +43,7 @@ internal sealed class KeyLease(TransactionContext context, byte[] key, string no
         if (!_isEnabled || (readAt != Timestamp.Max && readAt > context.Timestamps.LastKnown) || context.Stopping.IsCancellationRequested)
             return false;
         Grant? grant = _grant;
-        TimeSpan age = grant is null ? TimeSpan.MaxValue : Stopwatch.GetElapsedTime(grant.AskedAt);
+        TimeSpan age = grant is null ? TimeSpan.MaxValue : _clock.GetElapsedTime(grant.AskedAt);
         if (!_wasRead)
             _wasRead = true;
         if (age >= s_renewAfter)
@@ -58,8 +58,8 @@ internal sealed class KeyLease(TransactionContext context, byte[] key, string no
     public void Keep()
     {
         if (_wasRead)
-            (_wasRead, _lastReadAt) = (false, Stopwatch.GetTimestamp());
-        if (_isEnabled && _lastReadAt is { } last && Stopwatch.GetElapsedTime(last) < s_keptFor)
+            (_wasRead, _lastReadAt) = (false, _clock.GetTimestamp());
+        if (_isEnabled && _lastReadAt is { } last && _clock.GetElapsedTime(last) < s_keptFor)
             Renew();
     }
 
@@ -85,7 +85,7 @@ internal sealed class KeyLease(TransactionContext context, byte[] key, string no
         await ThreadPoolYield.Briefly();
         try
         {
-            long revocations = Interlocked.Read(ref _revocations), askedAt = Stopwatch.GetTimestamp();
+            long revocations = Interlocked.Read(ref _revocations), askedAt = _clock.GetTimestamp();
             using Deadline deadline = context.StartBackground();
             ShardResponse response = await context.Router
                 .ReadAsync(new KeyLeaseRequest { Holder = nodeId }, (_, map) => map.Find(key), deadline).ConfigureAwait(false);

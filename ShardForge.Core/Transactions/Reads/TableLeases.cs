@@ -11,7 +11,7 @@ namespace ShardForge.Transactions.Reads;
 /// A lease says that a table is still as it was at some snapshot. A statement that reads only such tables uses that snapshot, which the
 /// local replicas have, and sends no message. <see cref="TableLeaseGrants"/> is the leaders' side. Leases are requested and renewed in the
 /// background by the reads that would use them. A revocation delays a write, so each one doubles the time for which the table is not
-/// leased. Time is measured on the monotonic clock (R03). Thread-safe: races on the counts only change when a lease is requested.
+/// leased. Time is measured on the lease clock (R03). Thread-safe: races on the counts only change when a lease is requested.
 /// </remarks>
 /// <param name="context">The node's transaction context.</param>
 /// <param name="request">Asks the leaders for leases at a snapshot, and returns a bit for each table that all have granted.</param>
@@ -29,6 +29,7 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
     private static readonly TimeSpan s_life = TableLeaseGrants.Life * 0.8, s_renewAfter = TableLeaseGrants.Life * 0.5;
     private static readonly TimeSpan s_pauseMin = TimeSpan.FromMilliseconds(250), s_pauseMax = TimeSpan.FromSeconds(8);
 
+    private readonly LeaseClock _clock = new();
     private readonly Lock _gate = new();
     private readonly ConcurrentDictionary<ReadOnlyMemory<byte>, Entry> _tables = new(MemoryKeyComparer.Instance);
     private volatile bool _isEnabled;
@@ -73,24 +74,24 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
     {
         if (!_isEnabled || context.Stopping.IsCancellationRequested)
             return default;
-        long now = Stopwatch.GetTimestamp();
+        long now = _clock.GetTimestamp();
         Timestamp latest = default;
         bool isLeased = true, isWanted = false;
         foreach (KeyRange rows in tables)
         {
             Entry entry = _tables.TryGetValue(rows.Start, out Entry? known) ? known : Add(new PlacedRange(rows, slots));
-            if (Stopwatch.GetElapsedTime(entry.CountedSince, now) > s_life)
+            if (_clock.GetElapsedTime(entry.CountedSince, now) > s_life)
                 (entry.CountedSince, entry.Reads) = (now, 0);
             if (++entry.Reads >= ReadsMin)
                 entry.WantedAt = now;
             isWanted |= entry.IsWanted(now);
-            if (entry.Grant is { } grant && Stopwatch.GetElapsedTime(grant.AskedAt, now) < s_life)
+            if (entry.Grant is { } grant && _clock.GetElapsedTime(grant.AskedAt, now) < s_life)
                 latest = Timestamp.Later(latest, grant.Snapshot);
             else
                 isLeased = false;
         }
 
-        if (isWanted && Stopwatch.GetElapsedTime(Volatile.Read(ref _renewedAt), now) >= s_renewAfter
+        if (isWanted && _clock.GetElapsedTime(Volatile.Read(ref _renewedAt), now) >= s_renewAfter
             && Interlocked.Exchange(ref _isAsking, 1) == 0)
         {
             Volatile.Write(ref _renewedAt, now);
@@ -110,12 +111,12 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
             (entry.Grant, entry.Revocations) = (null, entry.Revocations + 1);
 
             // The other shards revoke their parts of the same lease during the pause.
-            TimeSpan since = Stopwatch.GetElapsedTime(entry.RevokedAt);
+            TimeSpan since = _clock.GetElapsedTime(entry.RevokedAt);
             if (since < entry.Pause)
                 return;
             entry.Pause = entry.Pause == TimeSpan.Zero || since > 2 * s_pauseMax ? s_pauseMin
                 : entry.Pause < s_pauseMax ? 2 * entry.Pause : s_pauseMax;
-            entry.RevokedAt = Stopwatch.GetTimestamp();
+            entry.RevokedAt = _clock.GetTimestamp();
         }
     }
 
@@ -137,7 +138,7 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
         {
             using Deadline deadline = context.StartBackground();
             Timestamp snapshot = await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
-            long askedAt = Stopwatch.GetTimestamp();
+            long askedAt = _clock.GetTimestamp();
             Entry[] wanted = [.. _tables.Values.Where(entry => entry.IsWanted(askedAt)).Take(LeasesMax)];
             int[] revocations;
             lock (_gate)

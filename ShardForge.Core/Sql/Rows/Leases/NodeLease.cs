@@ -1,4 +1,5 @@
 using System.Diagnostics.CodeAnalysis;
+using ShardForge.Common;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Transactions;
 
@@ -13,7 +14,7 @@ namespace ShardForge.Sql.Rows.Leases;
 /// then, three failures in a row      the node gives the lease up, and its sessions are terminated
 /// 15 s without a new count           the cluster ends the lease (LeaseSweep)
 /// </code>
-/// Each side measures on its own monotonic clock (R03). The node measures from before its request, so it stops first. Doubt alone ends
+/// Each side measures on its own clocks (R03). The node measures from before its request, so it stops first. Doubt alone ends
 /// nothing: a process that was paused at a breakpoint renews its lease and continues, unless the cluster has ended it meanwhile.
 /// </remarks>
 [SuppressMessage(
@@ -24,9 +25,10 @@ internal sealed class NodeLease(StoreClient client, Guid id, TimeSpan round)
 
     private const int RenewalRounds = 2, AttemptRounds = 3, CertainRounds = 10, FailuresMax = 3;
 
+    private readonly LeaseClock _clock = new();
     private readonly CancellationTokenSource _ended = new();
     private TaskCompletionSource _renewed = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private long _renewedAt = TimeProvider.System.GetTimestamp();
+    private long _renewedAt = TimeProvider.System.GetTimestamp();      // a new lease clock has gained nothing on this one
 
     public Guid Id { get; } = id;
 
@@ -35,7 +37,7 @@ internal sealed class NodeLease(StoreClient client, Guid id, TimeSpan round)
 
     /// <summary>Whether the lease was renewed so recently that the cluster cannot have ended it.</summary>
     public bool IsCertain =>
-        !Ended.IsCancellationRequested && TimeProvider.System.GetElapsedTime(Volatile.Read(ref _renewedAt)) < CertainRounds * round;
+        !Ended.IsCancellationRequested && _clock.GetElapsedTime(Volatile.Read(ref _renewedAt)) < CertainRounds * round;
 
     public void End() => _ = _ended.CancelAsync();
 
@@ -65,7 +67,7 @@ internal sealed class NodeLease(StoreClient client, Guid id, TimeSpan round)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (stopping.IsCancellationRequested || Ended.IsCancellationRequested || retires())
                 return;
-            long begun = TimeProvider.System.GetTimestamp();
+            long begun = _clock.GetTimestamp();
             using CancellationTokenSource limit = new(AttemptRounds * round, TimeProvider.System);
             try
             {
