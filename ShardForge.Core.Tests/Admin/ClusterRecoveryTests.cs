@@ -122,7 +122,7 @@ public sealed class ClusterRecoveryTests
         Assert.That(run.Error, Does.Contain(Whole));
         Assert.That(await ToolRun.ReadAsync("sql", "select count(*), count(*) filter (where code > 100) from t", "--data", target),
             Is.EqualTo("64\t0\n").Or.EqualTo("64\t64\n"), run.Error);
-        Assert.That(run.Code, Is.EqualTo(run.Error.Contains("are missing", StringComparison.Ordinal) ? 1 : 0), run.Error);
+        Assert.That(run.Code, Is.EqualTo(ExitCode.Difference), run.Error);
     }
 
     [Category("Slow")]

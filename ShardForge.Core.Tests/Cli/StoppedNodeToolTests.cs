@@ -76,7 +76,7 @@ public sealed class StoppedNodeToolTests
         Assert.That((asked.Code, Directory.Exists(target)), Is.EqualTo((ExitCode.Usage, false)), asked.Error);
         Assert.That(asked.Error, Does.Contain("others may have gone on").And.Contain("--cluster orders"));
         ToolRun made = await ToolRun.CallAsync("recover", target, "--cluster", "orders", "--data", last);
-        Assert.That(made.Code, Is.Zero, made.Error);
+        Assert.That(made.Code, Is.EqualTo(ExitCode.Difference), made.Error);
         Assert.That(await ToolRun.ReadAsync("sql", "select name from t", "--data", target), Is.EqualTo("Grace\n"));
         Assert.That(await ToolRun.ReadAsync("get", "user/1", "--data", target), Is.EqualTo("Ada\n"));
         Assert.That((await ToolRun.CallAsync("recover", target, "--cluster", "orders", "--data", last)).Code, Is.EqualTo(ExitCode.Failed));

@@ -27,7 +27,7 @@ internal static class RecoverCommand
         Option<bool> dryRun = ActionCommands.DryRunOption();
         ToolCommand command = new("recover",
             "The last resort after most nodes are permanently lost: creates a new cluster from the stopped survivors. First try the lost "
-                + "nodes, or a backup. Missing data gives exit code 1.",
+                + "nodes, or a backup. Data that is or may be missing gives exit code 1.",
             "shardforge recover /var/lib/orders-new --dry-run --data /var/lib/orders --also /mnt/n4/orders",
             "shardforge recover /var/lib/orders-new --cluster orders --data /var/lib/orders --also /mnt/n4/orders")
         {
@@ -54,7 +54,7 @@ internal static class RecoverCommand
                     recovery = await ClusterRecovery.PlanAsync(survivors, assumeIdle: false, token);
                 RecoveryReport report = recovery.Report;
                 await TellAsync(session, report);
-                int code = report.IsComplete && (report.IsConsistent || isPlainCopy) ? ExitCode.Done : ExitCode.Difference;
+                int code = report.IsComplete && report.IsConsistent ? ExitCode.Done : ExitCode.Difference;
                 if (session.Get(dryRun))
                     return code;
                 StoppedNodeOverview node = await source.Directory.InspectAsync(token);
