@@ -15,7 +15,7 @@ public sealed partial class ShardForgeCluster
     /// <param name="cancellationToken">Cancels the backup. An incomplete backup is never listed.</param>
     /// <returns>The new backup, which contains every write acknowledged before the call and none that began after it returned.</returns>
     /// <exception cref="ConfigurationException">The chain's name is invalid, or the chain belongs to another cluster or encryption key: see
-    /// <see cref="BackupOptions.Full"/>. Nothing was written.</exception>
+    /// <see cref="BackupOptions.Full"/>. Or the node is encrypted, and the backup would not be. Nothing was written.</exception>
     /// <exception cref="IOException">The store could not be written.</exception>
     /// <exception cref="ShardUnavailableException">A shard has no leader. Transient: retry.</exception>
     /// <example>
@@ -28,7 +28,7 @@ public sealed partial class ShardForgeCluster
         ArgumentNullException.ThrowIfNull(store);
         ArgumentNullException.ThrowIfNull(options);
         _node.ThrowIfDisposed();
-        return new BackupJob(_client, store, options, BackupSource.Of(_client, _node.GetStatus())).RunAsync(cancellationToken);
+        return new BackupJob(_client, store, options, _node.DescribeForBackup()).RunAsync(cancellationToken);
     }
 
     /// <summary>
@@ -39,7 +39,8 @@ public sealed partial class ShardForgeCluster
     /// <param name="options">The backup chain to archive into.</param>
     /// <param name="cancellationToken">Cancels the start.</param>
     /// <returns>The running archiver. Disposing it sends pending changes and stops archiving on this node.</returns>
-    /// <exception cref="ConfigurationException">The chain belongs to another cluster or key. Nothing was written.</exception>
+    /// <exception cref="ConfigurationException">The chain belongs to another cluster or key. Or the node is encrypted, and the archive
+    /// would not be. Nothing was written.</exception>
     /// <exception cref="CorruptionException">The chain has backups, but each of them is missing a file. Take a new backup
     /// first.</exception>
     public async Task<BackupArchive> StartArchiveAsync(
@@ -58,8 +59,8 @@ public sealed partial class ShardForgeCluster
     /// <param name="store">The store that holds the backups.</param>
     /// <param name="options">The chain, the point in time, and the key range or tables to restore.</param>
     /// <param name="cancellationToken">Cancels the restore. Repeating the call resumes it.</param>
-    /// <exception cref="InvalidOperationException">The range is not empty, or a table conflicts with an existing one. Nothing was
-    /// changed.</exception>
+    /// <exception cref="InvalidOperationException">The range is not empty, a table conflicts with an existing one, or something would be
+    /// left out: see <see cref="RestoreOptions.AcceptDifferences"/>. Nothing was changed.</exception>
     /// <exception cref="HistoryGoneException">The requested time cannot be restored; the message names the nearest times that can. Nothing
     /// was changed.</exception>
     /// <exception cref="CorruptionException">An object of the backup is corrupt or missing. Data restored so far stays, and repeating the

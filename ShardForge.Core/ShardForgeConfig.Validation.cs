@@ -102,7 +102,7 @@ public sealed partial record ShardForgeConfig
         {
             Require(SettingText.IsName(name) && name != SettingText.None, nameof(BackupStores),
                 $"has the name '{name}'; a name has 1 to 100 letters, digits, or one of -_. and is not '{SettingText.None}'");
-            string? error = store is null ? "is null" : store.FindError();
+            string? error = store is null ? "is null" : store.FindError(isNodeEncrypted: Encryption is not null);
             Require(error is null, nameof(BackupStores), $"has the store '{name}', which {error}");
         }
     }

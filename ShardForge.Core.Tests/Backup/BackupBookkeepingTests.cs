@@ -148,7 +148,9 @@ public sealed class BackupBookkeepingTests
         await chain.ArchiveAsync(2, 3, isFirst: true);
         await chain.ArchiveAsync(4, 5, new string('c', 32));
         await using ShardForgeCluster db = await OpenAsync();
-        RestoreInfo done = await db.RestoreAsync(chain, s_restore with { Encryption = Key("k"), At = hasMoment ? Hour(1).Time : null });
+        await Assert.ThatAsync(() => db.RestoreAsync(chain, s_restore), Throws.InvalidOperationException.With.Message.Contains("a gap"));
+        RestoreInfo done = await db.RestoreAsync(
+            chain, s_restore with { Encryption = Key("k"), At = hasMoment ? Hour(1).Time : null, AcceptDifferences = !hasMoment });
         string[] expected = [$"also has backups of {Theirs}", "is not encrypted", "a gap from", "changes of another cluster"];
         Assert.That(done.Warnings, Has.Count.EqualTo(hasMoment ? 2 : 4));
         foreach (string text in expected.Take(done.Warnings.Count))

@@ -7,7 +7,7 @@ namespace ShardForge.Tests.Backup;
 /// <summary>Tests how restored tables and databases meet the names, types, keys and roles that a cluster has by then.</summary>
 public sealed class TableImportTests
 {
-    private static readonly RestoreOptions s_table = new() { Chain = "c", Tables = ["t"] };
+    private static readonly RestoreOptions s_table = new() { Chain = "c", Tables = ["t"], AcceptDifferences = true };
 
     [Test]
     [Category("Slow")]

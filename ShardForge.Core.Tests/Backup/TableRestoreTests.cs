@@ -43,7 +43,8 @@ public sealed class TableRestoreTests
         """;
 
     private const string Orders = "shop.\"Orders\"";
-    private static readonly RestoreOptions s_all = new() { Chain = "c" }, s_orders = s_all with { Tables = [Orders] };
+    private static readonly RestoreOptions s_all = new() { Chain = "c" },
+        s_orders = s_all with { Tables = [Orders], AcceptDifferences = true };
 
     [Test]
     public async Task Everything_is_restored_into_a_cluster_where_the_same_tables_were_used_and_dropped()
@@ -140,7 +141,7 @@ public sealed class TableRestoreTests
             create table t (a int, b bigint default counted()); create unique index on t (f(a)); insert into t values (1);
             create function f(int, int default 0) returns int return 0
             """);
-        RestoreInfo done = await db.RestoreAsync(store, s_all with { Tables = ["t"] });
+        RestoreInfo done = await db.RestoreAsync(store, s_all with { Tables = ["t"], AcceptDifferences = true });
 
         Assert.That(done.Warnings, Has.Some.Contains("counted"));
         Assert.That(await StateOfAsync(db, "insert into t values (1, 0)"), Is.EqualTo("23505"));
@@ -160,7 +161,7 @@ public sealed class TableRestoreTests
     }
 
     [Test]
-    public async Task A_restored_table_hides_its_rows_until_it_has_policies_again_and_a_partition_is_refused()
+    public async Task A_restored_table_keeps_its_policies_and_a_partition_is_refused()
     {
         MemoryStore store = new();
         await using ShardForgeCluster db = await OpenAsync();
@@ -172,10 +173,10 @@ public sealed class TableRestoreTests
         await db.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
         await RunAsync(db, "drop table notes, days");
 
-        Assert.That((await db.RestoreAsync(store, s_all with { Tables = ["notes"] })).Warnings, Has.Some.Contains("policy first"));
+        Assert.That((await db.RestoreAsync(store, s_all with { Tables = ["notes"] })).Warnings, Is.Empty);
         await Assert.ThatAsync(() => db.RestoreAsync(store, s_all with { Tables = ["monday"] }), Throws.InvalidOperationException);
         Assert.That(await RunAsync(db, "select count(*) from notes"), Is.EqualTo("2"));
-        Assert.That(await RunAsync(db, "set role tenant; select count(*) from notes"), Is.EqualTo("0"));
+        Assert.That(await RunAsync(db, "set role tenant; select count(*) from notes"), Is.EqualTo("1"));
     }
 
     [Test]
@@ -191,17 +192,17 @@ public sealed class TableRestoreTests
     }
 
     [Test]
-    public async Task A_table_comes_without_its_rules_and_without_event_triggers_and_row_types_that_it_seems_to_name()
+    public async Task A_table_comes_with_its_rules_and_without_event_triggers_and_row_types_that_it_seems_to_name()
     {
         MemoryStore store = new();
         await using ShardForgeCluster source = await OpenShopAsync(store, Audited), db = await OpenAsync();
 
-        Assert.That((await db.RestoreAsync(store, s_all with { Tables = ["notes"] })).Warnings, Has.Some.Contains("rule kept"));
+        Assert.That((await db.RestoreAsync(store, s_all with { Tables = ["notes"] })).Warnings, Is.Empty);
         Assert.That(await RunAsync(db, """
             select evtname from pg_event_trigger union all select proname from pg_proc where proname = 'label'
             union all select typname from pg_type where typname = 'pair'
             """), Is.Empty);
-        Assert.That(await RunAsync(db, "delete from notes returning kind"), Is.EqualTo("audit"));
+        Assert.That(await RunAsync(db, "delete from notes; select kind from notes"), Is.EqualTo("audit"));
     }
 
     [Test]
@@ -347,7 +348,8 @@ public sealed class TableRestoreTests
         using TempFolder data = new(), store = new();
         await using ShardForgeCluster source = await OpenShopAsync(new FolderObjectStore(store));
         await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = data, ShardCount = 1 });
-        ToolRun run = await ToolRun.CallAsync("restore", store, "--chain", "c", "--tables", Orders, "Customers", "--data", data);
+        ToolRun run = await ToolRun.CallAsync(
+            "restore", store, "--chain", "c", "--tables", Orders, "Customers", "--accept-differences", "--data", data);
         Assert.That((run.Code, run.Error.Contains("clerk", StringComparison.Ordinal)), Is.EqualTo((0, true)), run.Error);
         await AssertOrdersAsync(db);
         Assert.That(await RunAsync(db, "select convalidated from pg_constraint where contype = 'f'"), Is.EqualTo("True"));

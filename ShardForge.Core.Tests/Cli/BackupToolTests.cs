@@ -1,6 +1,7 @@
 using System.Text.Json;
 using ShardForge.Cli;
 using ShardForge.Tests.Cluster;
+using ShardForge.Tests.Encryption;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cli;
@@ -34,6 +35,23 @@ public sealed class BackupToolTests
         ToolRun damaged = await ToolRun.CallAsync("backup", "verify", store, "--chain", "nightly");
         Assert.That((damaged.Code, damaged.Output.Contains("is missing", StringComparison.Ordinal)),
             Is.EqualTo((ExitCode.Difference, true)));
+    }
+
+    [Test]
+    public async Task An_encrypted_node_makes_a_plain_backup_only_on_request()
+    {
+        using TempFolder data = new(), store = new();
+        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { DataDirectory = data, ShardCount = 1, Encryption = TestKey.Options("a") });
+        foreach (string[] command in (string[][])[["backup", "create"], ["archive", "start"]])
+        {
+            ToolRun refused = await ToolRun.CallAsync([.. command, store, "--chain", "c", "--data", data]);
+            Assert.That((refused.Code, refused.Error.Contains("--unencrypted", StringComparison.Ordinal)),
+                Is.EqualTo((ExitCode.Failed, true)), refused.Error);
+            await ToolRun.ReadAsync([.. command, store, "--chain", "c", "--unencrypted", "--data", data]);
+        }
+
+        Assert.That(await ToolRun.ReadAsync("backup", "list", store), Does.EndWith("\tno\n"));
     }
 
     [Category("Slow")]

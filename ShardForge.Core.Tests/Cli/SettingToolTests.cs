@@ -38,7 +38,8 @@ public sealed class SettingToolTests
         Assert.That((name.Code, name.Error), Is.EqualTo((ExitCode.Failed,
             "shardforge: There is no setting 'history' that can be changed while the cluster runs. There are backup.archive, backup.chain, "
             + "backup.full-interval, backup.interval, backup.retention, backup.store, history.hold-age, history.window, "
-            + "leader.preference, move.bytes-per-second, node.drained, node.replace-after, operation.timeout, replica.forbid, "
+            + "leader.preference, move.bytes-per-second, node.allow-unencrypted, node.drained, node.replace-after, "
+            + "operation.timeout, replica.forbid, "
             + "replica.require, replication.factor, shard.max-bytes, sql.auto-analyze, sql.log-connections, sql.log-disconnections, "
             + "sql.log-min-duration, sql.log-statement. Nothing was changed.\n")));
         ToolRun value = await ToolRun.CallAsync("settings", "set", "history.window", "25:00:00", "--dry-run", "--data", data);

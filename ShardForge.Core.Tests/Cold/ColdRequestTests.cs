@@ -56,6 +56,69 @@ public sealed class ColdRequestTests
     }
 
     [Test]
+    public async Task R268_A_purge_on_a_copy_deletes_no_object_until_the_marker_of_the_original_is_deleted([Values] bool originalRuns)
+    {
+        using TempFolder original = new(), snapshot = new();
+        FlakyStore store = new();
+        await using ShardForgeCluster db = await OpenAsync(ConfigOf(original, store));
+        await db.FillAsync(Keys);
+        await db.CoolAsync();
+        string[] needed = db.NamedObjects();
+        if (!originalRuns)
+            await db.DisposeAsync();
+        CopyLive(original, snapshot);
+        string marker = (await store.NamesAsync()).Single(static name => name.Contains("/owner-", StringComparison.Ordinal));
+
+        await using ShardForgeCluster copy = await OpenAsync(ConfigOf(snapshot, store));
+        await copy.FillAsync(Keys);
+        await copy.CoolAsync();
+        Task purge = copy.Node.Cold!.PurgeAsync(default);
+        await copy.UntilProblemAsync(HealthProblemKinds.ColdStorage, static _ => true);
+        await copy.SettleAsync();
+        Assert.That(await store.NamesAsync(), Is.SupersetOf(needed).And.Contain(marker));
+
+        await db.DisposeAsync();
+        await store.DeleteAsync((await store.NamesAsync()).Single(name => name.StartsWith(marker[..^32], StringComparison.Ordinal)));
+        await purge.WaitAsync(HealthWaits.Patience);
+        Assert.That(await store.NamesAsync(".sst"), Is.EquivalentTo(copy.NamedObjects()));
+    }
+
+    [Test]
+    public async Task R268_A_running_original_objects_before_a_snapshot_in_the_same_place_purges()
+    {
+        FlakyStore store = new();
+        ShardForge.Testing.FaultyFileSystem disk = new(), snapshot = new();
+        await using ShardForgeCluster db = await OpenAsync(ConfigOf("/data", store), Quick with { FileSystem = disk });
+        await db.FillAsync(Keys);
+        await db.CoolAsync();
+        CopyVolume(disk, snapshot, "/data");
+
+        await using ShardForgeCluster copy = await OpenAsync(ConfigOf("/data", store), Quick with { FileSystem = snapshot });
+        using CancellationTokenSource cancel = new();
+        Task purge = copy.Node.Cold!.PurgeAsync(cancel.Token);
+        await copy.FillAsync(Keys);
+        await copy.CoolAsync();
+        await copy.UntilProblemAsync(HealthProblemKinds.ColdStorage, static _ => true);
+        await cancel.CancelAsync();
+        await purge.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        await db.CheckAsync(Keys);
+
+        static void CopyVolume(IFileSystem from, IFileSystem to, string directory)
+        {
+            to.CreateDirectory(directory);
+            foreach (string path in from.ListFiles(directory))
+            {
+                using IFile file = from.Open(path, FileOpenMode.Read);
+                byte[] bytes = new byte[file.Length];
+                DurableFile.Write(to, path, bytes.AsSpan(0, file.Read(bytes, 0)));
+            }
+
+            foreach (string inner in from.ListDirectories(directory))
+                CopyVolume(from, to, inner);
+        }
+    }
+
+    [Test]
     public async Task An_idle_node_does_not_list_its_objects([Values] bool hasForeignMarker)
     {
         using TempFolder folder = new();

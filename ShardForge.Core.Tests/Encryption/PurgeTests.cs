@@ -103,10 +103,11 @@ public sealed class PurgeTests
         Assert.That(StoredBytes.Find(Kept, folder), Is.Not.Empty);
     }
 
-    [TestCase("delete from users where id = 1", "reindex index near")]
-    [TestCase("delete from users", "truncate users")]
-    [TestCase("alter table users drop column mail", "vacuum full users")]
-    public async Task The_steps_of_the_manual_erase_the_copies_in_a_table_that_stays(string deletion, string step)
+    [TestCase("delete from users where id = 1")]
+    [TestCase("delete from users")]
+    [TestCase("select pg_notify('erased', mail) from users where id = 1; delete from users where id = 1")]
+    [TestCase("alter table users drop column mail")]
+    public async Task A_purge_erases_the_copies_in_a_table_that_stays(string deletion)
     {
         using TempFolder folder = new();
         await using ShardForgeCluster db = await OpenAsync(Config(folder));
@@ -115,7 +116,7 @@ public sealed class PurgeTests
         await db.RunAsync(
             $"insert into users select n, case n when 1 then '{Gone}' else 'zz' || n end, array[n, 1] from generate_series(1, 100) n");
         await db.RunAsync("create index near on users using hnsw (face vector_l2_ops)");
-        foreach (string statement in (string[])["analyze users", deletion, step, "analyze users"])
+        foreach (string statement in (string[])["create index on users (lower(mail))", "analyze users", deletion])
             await db.RunAsync(statement);
         Assert.That(StoredBytes.Find(Gone, folder), Is.Not.Empty);
         await PurgeAsync(db);

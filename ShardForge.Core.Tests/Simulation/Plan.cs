@@ -162,7 +162,10 @@ internal sealed record Plan
         ShardDirectories = Has(Setup.Disks) ? dice.Some(machine.Disk.ShardDirectories, dice.Between(1, 3)) : [],
         ShareDirectory = Has(Setup.Shared),
         InitialFeatureLevel = FeatureLevels.Supported - (Has(Setup.Upgrade) ? 1 : 0),
-        BackupStores = new Dictionary<string, BackupStoreOptions> { [Valuables.Chain] = new() { Store = world.BackupStore } },
+        BackupStores = new Dictionary<string, BackupStoreOptions>
+        {
+            [Valuables.Chain] = new() { Store = world.BackupStore, Unencrypted = true },
+        },
         ColdStorage = !Has(Setup.Cold) || (MixesEngines && machine.Disk.TakesOtherEngine) ? null : new()
         {
             Store = world.ColdStore,

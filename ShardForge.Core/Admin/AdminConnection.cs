@@ -293,10 +293,14 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             Chain = options.Chain,
             Full = options.Full,
             BytesPerSecond = options.BytesPerSecond,
+            Unencrypted = options.Unencrypted,
             Passphrase = options.Encryption?.PassphraseToSend,
             TellsProgress = options.Progress is not null,
         }, AdminJson.Default.AdminBackup, options.Progress, cancellationToken).ConfigureAwait(false);
-        return new BackupInfo(made.Chain, made.Name, made.IsFull, new Timestamp(made.Timestamp), made.Keys, made.Bytes);
+        return new BackupInfo(made.Chain, made.Name, made.IsFull, new Timestamp(made.Timestamp), made.Keys, made.Bytes)
+        {
+            IsEncrypted = options.Encryption is not null,
+        };
     }
 
     private async Task<RestoreInfo> SendRestoreAsync(AdminRequest request, RestoreOptions options, CancellationToken cancellationToken)
@@ -308,6 +312,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             At = options.At,
             AtTimestamp = options.AtTimestamp?.Value,
             Tables = options.Tables,
+            AcceptDifferences = options.AcceptDifferences,
             Command = (options.Database ?? options.TargetDatabase) is null ? request.Command : AdminCommand.RestoreDatabase,
             Database = options.Database,
             TargetDatabase = options.TargetDatabase,
@@ -333,6 +338,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             Command = AdminCommand.StartArchive,
             Folder = folder,
             Chain = options.Chain,
+            Unencrypted = options.Unencrypted,
             Passphrase = options.Encryption?.PassphraseToSend,
         };
         return AskAsync(request, AdminJson.Default.AdminValue, cancellationToken);
@@ -348,6 +354,7 @@ public sealed class AdminConnection : IClusterAdmin, IAsyncDisposable
             Command = AdminCommand.StartArchive,
             Name = storeName,
             Chain = options.Chain,
+            Unencrypted = options.Unencrypted,
             Passphrase = options.Encryption?.PassphraseToSend,
         };
         StoreLender lender = await LendAsync(store, cancellationToken).ConfigureAwait(false);

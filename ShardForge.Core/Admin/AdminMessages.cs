@@ -75,6 +75,10 @@ internal sealed record AdminRequest
     /// <summary>The passphrase of an encrypted backup. It is never logged.</summary>
     public string? Passphrase { get; init; }
 
+    public bool Unencrypted { get; init; }
+
+    public bool AcceptDifferences { get; init; }
+
     /// <summary>The name of a hold, a setting, or an archive's store.</summary>
     public string? Name { get; init; }
 

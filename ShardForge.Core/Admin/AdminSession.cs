@@ -260,6 +260,7 @@ internal sealed class AdminSession(
         {
             Chain = Needed(request.Chain, "chain"),
             Full = request.Full,
+            Unencrypted = request.Unencrypted,
             Encryption = EncryptionOf(request),
             Progress = request.TellsProgress ? progress : null,
         };
@@ -282,6 +283,7 @@ internal sealed class AdminSession(
             AtTimestamp = request.AtTimestamp is { } timestamp ? new Timestamp(timestamp) : null,
             Range = RangeOf(request),
             Tables = request.Tables ?? [],
+            AcceptDifferences = request.AcceptDifferences,
             Database = request.Database,
             TargetDatabase = request.TargetDatabase,
             Progress = request.TellsProgress ? progress : null,
@@ -304,7 +306,12 @@ internal sealed class AdminSession(
 
     private async Task<AdminFrame> StartArchiveAsync(AdminRequest request, CancellationToken cancellationToken)
     {
-        ArchiveOptions options = new() { Chain = Needed(request.Chain, "chain"), Encryption = EncryptionOf(request) };
+        ArchiveOptions options = new()
+        {
+            Chain = Needed(request.Chain, "chain"),
+            Encryption = EncryptionOf(request),
+            Unencrypted = request.Unencrypted,
+        };
         using LentStore? lent = await FindStoreAsync(request, cancellationToken).ConfigureAwait(false);
         if (lent is not null)
         {

@@ -49,6 +49,9 @@ public sealed record BackupSummary
     /// <summary>Whether this is a full backup, as opposed to an incremental one.</summary>
     public bool IsFull { get; init; }
 
+    /// <summary>Whether the backup's keys and values are encrypted.</summary>
+    public bool IsEncrypted { get; init; }
+
     /// <summary>The time of the backup's snapshot.</summary>
     public DateTimeOffset At { get; init; }
 

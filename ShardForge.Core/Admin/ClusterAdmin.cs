@@ -139,8 +139,8 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
     }
 
     public Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
-        host.Sql.Client.Context.Tasks.RunCancellableAsync(
-            "consistency check", detail: null, (job, token) => ConsistencyCheck.RunAsync(host.Sql, job, token), cancellationToken);
+        host.Sql.Client.Context.Tasks.RunCancellableAsync("consistency check", detail: null,
+            (job, token) => ConsistencyCheck.RunAsync(host.Sql, job, wrongIndexes: null, token), cancellationToken);
 
     public Task<BackupOverview> GetBackupsAsync(CancellationToken cancellationToken = default) =>
         ScheduledBackups.DescribeAsync(host.Scheduler, cancellationToken);

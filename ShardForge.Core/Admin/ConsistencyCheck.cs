@@ -53,7 +53,12 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     private string[] Broken { get; init; } = [];
 
     /// <summary>Checks the catalogs and tables of all databases, except temporary ones.</summary>
-    public static async Task<ConsistencyReport> RunAsync(SqlEngine engine, BackgroundJob job, CancellationToken cancellationToken)
+    /// <param name="engine">The node's SQL engine.</param>
+    /// <param name="job">Shows the progress.</param>
+    /// <param name="wrongIndexes">Receives the indexes that disagree with their tables, or is null.</param>
+    /// <param name="cancellationToken">Cancels the check.</param>
+    public static async Task<ConsistencyReport> RunAsync(
+        SqlEngine engine, BackgroundJob job, List<(Table Table, TableIndex Index)>? wrongIndexes, CancellationToken cancellationToken)
     {
         ClientTransaction reading = await engine.Client.BeginTransactionAsync(s_reading, cancellationToken).ConfigureAwait(false);
         try
@@ -92,6 +97,8 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
                 await check.CheckTableAsync().ConfigureAwait(false);
                 problems.AddRange(check._problems.Values);
                 skipped.AddRange(check._skipped);
+                wrongIndexes?.AddRange(check._indexes.Where(index => check._problems.Keys.Any(problem => problem.Name == index.Name))
+                    .Select(index => (table, index)));
                 report = report with
                 {
                     Tables = report.Tables + 1,

@@ -13,6 +13,9 @@ namespace ShardForge.Admin;
 /// </summary>
 internal static class OfflineRepair
 {
+    /// <summary>An empty file in a copy that has lost data. The node deletes it when its indexes agree with their tables.</summary>
+    public const string UncheckedName = "repair-unchecked";
+
     private const string LockName = "LOCK", ReserveName = "reserve";
 
     public static async Task<DataVerification> VerifyAsync(
@@ -72,7 +75,7 @@ internal static class OfflineRepair
     }
 
     public static async Task<DataRepair> RepairAsync(
-        StoppedDirectory source, string target, IObjectStore? coldStore, CancellationToken cancellationToken)
+        StoppedDirectory source, string target, IObjectStore? coldStore, bool withoutManifest, CancellationToken cancellationToken)
     {
         using StorageResources resources = StoppedReplicaSet.CreateResources(coldStore);
         if (Directory.Exists(target) && Directory.EnumerateFileSystemEntries(target).Any())
@@ -89,6 +92,10 @@ internal static class OfflineRepair
         long entries = 0;
         try
         {
+            // The mark comes first, so that a repair that is killed leaves no copy without it.
+            string mark = Path.Combine(target, UncheckedName);
+            FilePermissions.Private.CreateDirectory(target);
+            DurableFile.Write(PhysicalFileSystem.Instance, mark, []);
             CopyFiles(directory, target, cancellationToken);
             CopyFiles(disks.LogPath, Path.Combine(target, "log"), cancellationToken);
 
@@ -116,10 +123,20 @@ internal static class OfflineRepair
                     Resources = resources,
                 };
                 StorageRepair saved = await StorageEngines.RepairAsync(context, copy, cancellationToken).ConfigureAwait(false);
+                if (!saved.ManifestWasIntact && !withoutManifest)
+                {
+                    throw new InvalidOperationException($"The manifest of {generation} is lost or corrupt. Without it, deleted or "
+                        + "overwritten data can come back, and a missing file goes unnoticed. Nothing was written. Restore a backup, or "
+                        + "accept that with --without-manifest (withoutManifest).");
+                }
+
                 damage.AddRange(saved.Damage);
                 entries += saved.EntriesSaved + saved.OperationsSaved;
                 repaired++;
             }
+
+            if (damage.Count == 0 && repaired == 0 && !files.FileExists(Path.Combine(directory, UncheckedName)))
+                PhysicalFileSystem.Instance.Delete(mark);
         }
         catch
         {
@@ -204,7 +221,7 @@ internal static class OfflineRepair
         foreach (string file in Directory.EnumerateFiles(source))
         {
             cancellationToken.ThrowIfCancellationRequested();
-            if (Path.GetFileName(file) is not (LockName or ReserveName or DiskMap.FileName))
+            if (Path.GetFileName(file) is not (LockName or ReserveName or UncheckedName or DiskMap.FileName))
                 File.Copy(file, Path.Combine(target, Path.GetFileName(file)));
         }
     }

@@ -32,7 +32,7 @@ internal static class PipeAddress
     }
 
     /// <summary>Resolves symbolic links in the existing part of a path, so that every path to a directory gives the same name.</summary>
-    private static string Resolve(string path)
+    public static string Resolve(string path)
     {
         path = Path.TrimEndingDirectorySeparator(path);
         if (Path.GetDirectoryName(path) is not { } parent)

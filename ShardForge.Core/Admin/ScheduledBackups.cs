@@ -94,6 +94,7 @@ internal static class ScheduledBackups
     {
         Name = backup.Name,
         IsFull = backup.IsFull,
+        IsEncrypted = backup.Key is not null,
         At = new Timestamp(backup.Timestamp).Time,
         Keys = backup.Keys,
         Bytes = backup.Bytes,

@@ -220,10 +220,19 @@ public sealed class StoppedNode : IAsyncDisposable
     /// <param name="cancellationToken">Cancels the repair and removes the partial copy.</param>
     /// <exception cref="CorruptionException">The node's write-ahead log is corrupt, so its votes and acknowledged entries are lost. Let the
     /// node rejoin with an empty directory.</exception>
-    public Task<DataRepair> RepairAsync(string targetDirectory, CancellationToken cancellationToken = default)
+    /// <exception cref="InvalidOperationException">The target is not empty, or a replica has lost its manifest.</exception>
+    /// <remarks>If data was lost, the node's first start on the copy rebuilds the indexes that disagree with their tables.</remarks>
+    public Task<DataRepair> RepairAsync(string targetDirectory, CancellationToken cancellationToken = default) =>
+        RepairAsync(targetDirectory, withoutManifest: false, cancellationToken);
+
+    /// <inheritdoc cref="RepairAsync(string, CancellationToken)"/>
+    /// <param name="targetDirectory">A directory that is empty or does not exist.</param>
+    /// <param name="withoutManifest">Whether to go on if a replica has lost its manifest, although deleted data may come back.</param>
+    /// <param name="cancellationToken">Cancels the repair and removes the partial copy.</param>
+    public Task<DataRepair> RepairAsync(string targetDirectory, bool withoutManifest, CancellationToken cancellationToken = default)
     {
         ArgumentException.ThrowIfNullOrEmpty(targetDirectory);
-        return OfflineRepair.RepairAsync(_directory, Path.GetFullPath(targetDirectory), ColdStore, cancellationToken);
+        return OfflineRepair.RepairAsync(_directory, Path.GetFullPath(targetDirectory), ColdStore, withoutManifest, cancellationToken);
     }
 
     /// <summary>

@@ -8,8 +8,11 @@ public sealed record ArchiveOptions
     /// <summary>The backup chain that the archive belongs to.</summary>
     public required string Chain { get; init; }
 
-    /// <summary>The encryption of the archive. With null, the default, it is not encrypted.</summary>
+    /// <summary>The encryption of the archive. With null, the default, it is not encrypted, which an encrypted node refuses.</summary>
     public BackupEncryption? Encryption { get; init; }
+
+    /// <summary>Whether an encrypted node may write the archive as plain text. Not with <see cref="Encryption"/>. Default false.</summary>
+    public bool Unencrypted { get; init; }
 }
 
 /// <summary>

@@ -22,8 +22,11 @@ public sealed record BackupOptions
     /// </summary>
     public long BytesPerSecond { get; init; } = 64 * 1024 * 1024;
 
-    /// <summary>The encryption of the backup. With null, the default, it is not encrypted.</summary>
+    /// <summary>The encryption of the backup. With null, the default, it is not encrypted, which an encrypted node refuses.</summary>
     public BackupEncryption? Encryption { get; init; }
+
+    /// <summary>Whether an encrypted node may write this backup as plain text. Not with <see cref="Encryption"/>. Default false.</summary>
+    public bool Unencrypted { get; init; }
 
     /// <summary>Receives progress reports about twice a second.</summary>
     public IProgress<BackupProgress>? Progress { get; init; }
@@ -72,6 +75,12 @@ public sealed record RestoreOptions
     /// </summary>
     public string? TargetDatabase { get; init; }
 
+    /// <summary>
+    /// Whether to restore although something has to be left out, such as a foreign key to a missing table, or the changes after a gap in
+    /// the archive. With false, the default, such a restore fails before it writes, and names each difference.
+    /// </summary>
+    public bool AcceptDifferences { get; init; }
+
     /// <summary>The passphrase or key of an encrypted backup.</summary>
     public BackupEncryption? Encryption { get; init; }
 
@@ -80,6 +89,16 @@ public sealed record RestoreOptions
 
     /// <summary>Whether only tables or a database are restored, and so no keys and no roles.</summary>
     internal bool IsPartOfSql => Tables.Count > 0 || (Database ?? TargetDatabase) is not null;
+
+    /// <exception cref="InvalidOperationException">There are differences, and the caller has not accepted them.</exception>
+    internal void RequireAccepted(IReadOnlyList<string> differences, string outcome)
+    {
+        if (differences.Count > 0 && !AcceptDifferences)
+        {
+            throw new InvalidOperationException($"The restore would be incomplete. {string.Join(' ', differences)} To restore all the "
+                + $"same, give --accept-differences, or set RestoreOptions.AcceptDifferences. {outcome}");
+        }
+    }
 
     internal static void Check(RestoreOptions options)
     {
@@ -102,9 +121,8 @@ public readonly record struct BackupProgress(long Keys, long Bytes, long? KeysEx
 public sealed record BackupInfo
 {
     internal BackupInfo(Catalog.BackupManifest manifest)
-        : this(manifest.Chain, manifest.Name, manifest.IsFull, new Timestamp(manifest.Timestamp), manifest.Keys, manifest.Bytes)
-    {
-    }
+        : this(manifest.Chain, manifest.Name, manifest.IsFull, new Timestamp(manifest.Timestamp), manifest.Keys, manifest.Bytes) =>
+        IsEncrypted = manifest.Key is not null;
 
     internal BackupInfo(string chain, string name, bool isFull, Timestamp timestamp, long keys, long bytes) =>
         (Chain, Name, IsFull, Timestamp, Keys, Bytes) = (chain, name, isFull, timestamp, keys, bytes);
@@ -117,6 +135,9 @@ public sealed record BackupInfo
 
     /// <summary>Whether this is a full backup, as opposed to an incremental one.</summary>
     public bool IsFull { get; }
+
+    /// <summary>Whether the backup's keys and values are encrypted.</summary>
+    public bool IsEncrypted { get; internal init; }
 
     /// <summary>
     /// The backup's snapshot timestamp. It covers every write acknowledged before the backup call, and none that began after it.
@@ -145,8 +166,8 @@ public sealed record RestoreInfo
     public Timestamp Timestamp { get; }
 
     /// <summary>
-    /// Warnings about the result, one sentence each: a gap in the archive after the restored time, another cluster's backups in the chain,
-    /// or, with <see cref="RestoreOptions.Tables"/>, a foreign key to a missing table.
+    /// Warnings about the result, one sentence each, such as another cluster's backups in the chain or an index with a new name, and the
+    /// differences that <see cref="RestoreOptions.AcceptDifferences"/> has accepted.
     /// </summary>
     public IReadOnlyList<string> Warnings { get; internal init; } = [];
 

@@ -24,21 +24,27 @@ public sealed record BackupStoreOptions
     /// </summary>
     public string? Address { get; init; }
 
-    /// <summary>The passphrase that encrypts the backups. Without it or <see cref="Encryption"/>, they are not encrypted.</summary>
+    /// <summary>The passphrase that encrypts the backups. An encrypted node needs it, or one of the next two settings.</summary>
     public string? Passphrase { get; init; }
 
     /// <summary>The encryption, for a key from a key management service. It cannot be combined with <see cref="Passphrase"/>.</summary>
     public BackupEncryption? Encryption { get; init; }
 
+    /// <summary>Whether an encrypted node may write plain backups and archives to this store. Default false.</summary>
+    public bool Unencrypted { get; init; }
+
     /// <summary>The options as text, without the passphrase.</summary>
     public override string ToString() => $"{nameof(BackupStoreOptions)} {{ {Folder ?? Store?.GetType().Name} }}";
 
     /// <summary>Describes what is wrong with the options, or returns null.</summary>
-    internal string? FindError() =>
+    internal string? FindError(bool isNodeEncrypted) =>
         Address is not null && Folder is not null ? "has both Folder and Address"
         : Address is not null && Store is null ? "has an Address that was not opened: call OpenBackupStores on the configuration"
         : Folder is null == Store is null ? "needs either Folder or Store"
         : Folder is not null && !Path.IsPathFullyQualified(Folder) ? $"has the folder '{Folder}', which is not a full path"
         : Passphrase is not null && Encryption is not null ? "has both Passphrase and Encryption"
-        : Passphrase is "" ? "has an empty Passphrase" : null;
+        : Passphrase is "" ? "has an empty Passphrase"
+        : Passphrase is not null || Encryption is not null ? (Unencrypted ? "has a key, and Unencrypted too" : null)
+        : isNodeEncrypted && !Unencrypted ? "would get the data of this encrypted node as plain text. Give it a Passphrase, or set its "
+            + "Unencrypted to true" : null;
 }

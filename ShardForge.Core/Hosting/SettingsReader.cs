@@ -96,6 +96,7 @@ internal static class SettingsReader
         [nameof(BackupStoreOptions.Folder)] = static (store, value) => store with { Folder = value.IsNull ? null : value.Text() },
         [nameof(BackupStoreOptions.Address)] = static (store, value) => store with { Address = value.IsNull ? null : value.Text() },
         [nameof(BackupStoreOptions.Passphrase)] = static (store, value) => store with { Passphrase = value.IsNull ? null : value.Text() },
+        [nameof(BackupStoreOptions.Unencrypted)] = static (store, value) => store with { Unencrypted = value.Flag() },
         [nameof(BackupStoreOptions.Store)] = static (_, value) => throw value.OnlyInCode(),
         [nameof(BackupStoreOptions.Encryption)] = static (_, value) => throw value.OnlyInCode(),
     };

@@ -74,8 +74,8 @@ internal static class FeatureLevels
     /// <summary>A page of a change feed that tells which changes replace a value (R251).</summary>
     public const int ReplacedValues = Release06;
 
-    /// <summary>Purges (R264). It is enough that all nodes support this, because an older one ignores what a purge stores.</summary>
-    public const int Purges = Release06;
+    /// <summary>Purges that erase the copies of rows too (R264). It is enough that all nodes support this.</summary>
+    public const int PurgedCopies = Release07;
 
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release07;

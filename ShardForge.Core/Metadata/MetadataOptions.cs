@@ -51,6 +51,9 @@ internal sealed record MetadataOptions
     /// </summary>
     public Task<IReadOnlyList<EndPoint>>? FormerPeers { get; init; }
 
+    /// <summary>Whether the node encrypts its files.</summary>
+    public bool IsEncrypted { get; init; }
+
     /// <summary>The members that the node knew before it emptied its obsolete directory. It joins their cluster (R139).</summary>
     public IReadOnlyList<EndPoint> FormerMembers { get; init; } = [];
 

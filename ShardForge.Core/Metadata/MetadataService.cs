@@ -8,6 +8,7 @@ using ShardForge.Metadata.History;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
 using ShardForge.Metadata.Rebalancing;
+using ShardForge.Metadata.Settings;
 using ShardForge.Metadata.Timestamps;
 using ShardForge.Network;
 using ShardForge.Replication;
@@ -499,6 +500,9 @@ internal sealed class MetadataService : IAsyncDisposable
                 _options.Link!, NoteJoinWait, _options.Logger, _stop.Token).ConfigureAwait(false);
             if (state is null)
                 return;
+
+            // The member that has admitted the node may have come up after the search had checked this.
+            EncryptedNodes.CheckJoin(state, _options);
             await _files.SaveRecordAsync(state).ConfigureAwait(false);
             ClusterFormation unformed = _formation;
             Volatile.Write(ref _formation, NewFormation(state));

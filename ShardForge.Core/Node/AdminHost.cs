@@ -163,16 +163,20 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     public Task RemoveNodeAsync(string nodeId, CancellationToken cancellationToken) => node.RemoveNodeAsync(nodeId, cancellationToken);
 
     public Task<BackupInfo> BackupAsync(IObjectStore store, BackupOptions options, CancellationToken cancellationToken) =>
-        new BackupJob(node.Client, store, options, BackupSource.Of(node.Client, node.GetStatus())).RunAsync(cancellationToken);
+        new BackupJob(node.Client, store, options, node.DescribeForBackup()).RunAsync(cancellationToken);
 
     public Task<RestoreInfo> RestoreAsync(IObjectStore store, RestoreOptions options, CancellationToken cancellationToken) =>
         new RestoreJob(node.Client, new RestoredCatalog(node.Sql), store, options).RunAsync(cancellationToken);
 
     public NodeArchives Archives { get; } = new(
         new StartedArchives(node.Location.Files, node.Location.Path),
-        (store, options, token) => ArchiveSender.StartAsync(
-            node.Client, store, options, BackupSource.Of(node.Client, node.GetStatus()).Cluster,
-            GuardedLoggers.Of(node.Config.LoggerFactory).CreateLogger("ShardForge.Backup"), token));
+        (store, options, token) =>
+        {
+            BackupSource source = node.DescribeForBackup();
+            source.CheckEncryption(options.Encryption, options.Unencrypted);
+            return ArchiveSender.StartAsync(node.Client, store, options, source.Cluster,
+                GuardedLoggers.Of(node.Config.LoggerFactory).CreateLogger("ShardForge.Backup"), token);
+        });
 
     public BackupScheduler Scheduler => node.Scheduler;
 

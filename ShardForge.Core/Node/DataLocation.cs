@@ -23,6 +23,9 @@ internal sealed class DataLocation
 
     public string Path { get; }
 
+    /// <summary>Differs between the directory and its copies. Ask only once the directory has been created.</summary>
+    public string Place => field ??= DirectoryPlace.Of(Files, Path);
+
     /// <summary>The node's directories, as they were found before any lock was taken.</summary>
     public DiskPlan Plan { get; }
 

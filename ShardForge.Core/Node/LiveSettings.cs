@@ -54,6 +54,7 @@ internal sealed class LiveSettings(ShardForgeConfig config)
             : setting == ClusterSetting.AutoAnalyze ? ClusterSetting.AutoAnalyze.Show(value: true)
             : setting == ClusterSetting.LogConnections || setting == ClusterSetting.LogDisconnections
                 ? ClusterSetting.LogConnections.Show(value: false)
+            : setting == ClusterSetting.AllowUnencryptedNodes ? ClusterSetting.AllowUnencryptedNodes.Show(value: false)
             : BackupSchedule.DefaultOf(setting) is { } text ? text
             : setting is ClusterSetting<string> or ClusterSetting<TimeSpan?> ? SettingText.None
             : throw new InvalidOperationException($"No default for {setting.Name}.");

@@ -267,6 +267,7 @@ internal sealed class NodeCore
             Role = Config.Role,
             FormerPeers = Founder.FormerPeers,
             FormerMembers = _environment.FormerMembers,
+            IsEncrypted = Keys is not null,
             RunsPlacement = true,
             IsInDoubt = Check.IsInDoubt,
             EarlierRefusal = LogEnds.EarlierRefusal,

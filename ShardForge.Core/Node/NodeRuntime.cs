@@ -85,6 +85,8 @@ internal sealed class NodeRuntime
     private Readiness _readiness = null!;
     private StatusReport _status = null!;
     private NodeAdministration _administration = null!;
+    private RepairedDirectory _repaired = null!;
+    private Task _keyPublished = Task.CompletedTask;
     private Task _saying = Task.CompletedTask;
     private Task? _stop;
 
@@ -299,7 +301,7 @@ internal sealed class NodeRuntime
                 DecodeRowLookup = RowLookup.TryDecode,
             });
         _ownPurge = new NodePurge(_core, _replicas, Client, Cold);
-        Purge = new ClusterPurge(_core, Client, Sql.SchemaChanges.Dropped, _ownPurge);
+        Purge = new ClusterPurge(_core, Client, Sql, _ownPurge);
         _administration = new NodeAdministration(this, hasFolder: _core.Location.Files.IsPhysical());
         _core.StartLinks();
         _saying = _status.RunAsync();
@@ -326,6 +328,8 @@ internal sealed class NodeRuntime
             new ReplicaMover(_core, _replicas, _faults, _folders, copier, Router), comparison,
             new Scrubber(_core, _replicas, watch, comparison));
         Monitor.Own.Add(Repair.FindProblems);
+        _repaired = new RepairedDirectory(_core, _replicas, _readiness, comparison, Sql);
+        Monitor.Own.Add(_repaired.FindProblems);
         Monitor.Own.Add(_splitter.FindProblems);
         if (!Config.Role.IsClient)
             Monitor.Own.Add(_list.FindProblems);
@@ -393,8 +397,11 @@ internal sealed class NodeRuntime
         Scheduler = new BackupScheduler(Client, Config.NodeId,
             Config.BackupStores.ToDictionary(
                 static store => store.Key, store => NamedStore.Of(store.Value, Config.DataDirectoryMode), StringComparer.Ordinal),
-            () => BackupSchedule.Of(metadata.Current?.ChangedSettings ?? SettingTable.Empty), () => BackupSource.Of(Client, GetStatus()),
-            () => metadata.ClusterTime, _core.Loggers.CreateLogger("ShardForge.Backup"));
+            () => BackupSchedule.Of(metadata.Current?.ChangedSettings ?? SettingTable.Empty), DescribeForBackup,
+            () => metadata.ClusterTime, _core.Loggers.CreateLogger("ShardForge.Backup"))
+        {
+            Directory = _core.Location.Files.IsPhysical() ? ($"{_core.Directory.Identity.InstanceId:N}", _core.Location.Place) : null,
+        };
         _core.Live.Changed += Scheduler.Wake;
         SqlPeers peers = new(this);
         PeerBroadcast broadcast = new(_core.Network, Config.NodeId, () => metadata.State, _core.Stopping)
@@ -500,6 +507,8 @@ internal sealed class NodeRuntime
             Purge.RunAsync(),
             _ownPurge.RunAsync(),
             new NodeLabelPublisher(_core).RunAsync(),
+            _keyPublished = new NodeKeyPublisher(_core).RunAsync(),
+            _repaired.RunAsync(),
             _list.RunAsync(),
             _core.LogEnds.RunAsync(),
             Monitor.CatchUp.RunAsync(),
@@ -523,6 +532,11 @@ internal sealed class NodeRuntime
 
     public ClusterStatus GetStatus() => _status.Get();
 
+    public BackupSource DescribeForBackup() => BackupSource.Of(Client, GetStatus()) with
+    {
+        IsEncrypted = Config.Encryption is not null || (Metadata.Current is { } state && EncryptedNodes.AreAll(state)),
+    };
+
     /// <summary>Completes when every shard has a leader that this node can reach.</summary>
     public async Task WaitUntilReadyAsync(CancellationToken cancellationToken)
     {
@@ -534,6 +548,7 @@ internal sealed class NodeRuntime
             if (_core.IsClient)
                 await Transactions.LockLease!.BeginAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
             await Monitor.CatchUp.SettleAsync(cancellationToken).ConfigureAwait(false);
+            await Task.WhenAll(_keyPublished, _repaired.Checked).WaitAsync(cancellationToken).ConfigureAwait(false);
             _hasStarted = true;
         }
         catch (OperationCanceledException error) when (cancellationToken.IsCancellationRequested)

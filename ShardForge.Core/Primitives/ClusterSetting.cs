@@ -96,6 +96,14 @@ public abstract class ClusterSetting
         static text => text.Length <= TextLengthMax);
 
     /// <summary>
+    /// <c>node.allow-unencrypted</c>: whether a storage node without a key may join a cluster whose storage nodes all have one. It then
+    /// stores their data as plain text. Default off.
+    /// </summary>
+    public static ClusterSetting<bool> AllowUnencryptedNodes { get; } = new("node.allow-unencrypted", "on or off",
+        "Whether a node without a key may join an encrypted cluster.", SettingText.ParseSwitch, static isOn => isOn ? "on" : "off",
+        static _ => true);
+
+    /// <summary>
     /// <c>backup.store</c>: the name of the store for scheduled backups, one of each node's
     /// <see cref="P:ShardForge.ShardForgeConfig.BackupStores"/>. With <c>none</c>, the default, no backups are scheduled.
     /// </summary>
@@ -163,7 +171,8 @@ public abstract class ClusterSetting
     public static IReadOnlyList<ClusterSetting> All { get; } =
         [
             BackupArchive, BackupChain, BackupFullInterval, BackupInterval, BackupRetention, BackupStore,
-            HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, DrainedNodes, ReplaceAfter, OperationTimeout, ForbiddenLabels,
+            HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, AllowUnencryptedNodes, DrainedNodes, ReplaceAfter,
+            OperationTimeout, ForbiddenLabels,
             RequiredLabels, ReplicationFactor, MaxShardBytes, AutoAnalyze, LogConnections, LogDisconnections, LogMinDuration,
             LogStatement,
         ];

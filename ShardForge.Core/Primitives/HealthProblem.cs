@@ -95,6 +95,9 @@ public static class HealthProblemKinds
     /// <summary>A node's cold storage does not answer, has lost objects, or is used by another copy of the node.</summary>
     public const string ColdStorage = "cold-storage";
 
+    /// <summary>A repair has lost data of a node, and the indexes are not known to agree with their tables yet.</summary>
+    public const string RepairUnchecked = "repair-unchecked";
+
     /// <summary>One of a node's directories is gone, as when its disk is unmounted.</summary>
     public const string DiskMissing = "disk-missing";
 

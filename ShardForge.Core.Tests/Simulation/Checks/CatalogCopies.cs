@@ -36,7 +36,7 @@ internal static class CatalogCopies
     {
         MemoryStore store = new();
         List<string> original = await DumpAsync(db, "shardforge");
-        await db.BackupAsync(store, new() { Chain = Chain });
+        await db.BackupAsync(store, new() { Chain = Chain, Unencrypted = true });
 
         // The job of a session that was killed may still be at work.
         if (!original.SequenceEqual(await DumpAsync(db, "shardforge"), StringComparer.Ordinal))
@@ -63,7 +63,8 @@ internal static class CatalogCopies
                 : $"alter table if exists {table} rename to old_{table!.Split('.')[^1]}");
             try
             {
-                await restored.RestoreAsync(store, new() { Chain = Chain, Tables = [table!], TargetDatabase = target });
+                await restored.RestoreAsync(
+                    store, new() { Chain = Chain, Tables = [table!], TargetDatabase = target, AcceptDifferences = true });
                 Compare($"the table {table} in the database {target}", await RowsOfAsync(sql, table!), await RowsOfAsync(there, table!));
             }
             catch (InvalidOperationException error) when (error.Message.EndsWith("No table was restored.", StringComparison.Ordinal))

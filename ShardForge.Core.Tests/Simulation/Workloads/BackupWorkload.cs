@@ -80,7 +80,8 @@ internal sealed class BackupWorkload(Dice dice, bool archives) : Workload
     {
         Timestamp before = TimestampInvariants.Issued;
         BackupInfo made =
-            await db.BackupAsync(Valuables.StoreOf(db), new() { Chain = Chain, Full = isFull, Encryption = _data.Encryption });
+            await db.BackupAsync(Valuables.StoreOf(db),
+                new() { Chain = Chain, Full = isFull, Encryption = _data.Encryption, Unencrypted = _data.Encryption is null });
         if (Valuables.Moves.Any(move => move > made.Timestamp && move <= before))
             Report.Fail($"A backup that was asked for after {before} is of {made.Timestamp}, and lacks a write.");
         _backups.Add(made.Timestamp);
@@ -113,7 +114,7 @@ internal sealed class BackupWorkload(Dice dice, bool archives) : Workload
     private Task ArchiveAsync(Client client) => client.CallAsync("archives", CallKind.Writes | CallKind.UsesStore, async _ =>
     {
         BackupArchive archive = await client.Db.StartArchiveAsync(Valuables.StoreOf(client.Db),
-            new() { Chain = Chain, Encryption = _data.Encryption }, cancellationToken: CancellationToken.None);
+            new() { Chain = Chain, Encryption = _data.Encryption, Unencrypted = _data.Encryption is null }, CancellationToken.None);
         await using (archive)
         {
             for (int left = client.Dice.Pick(3, 10, 100); left > 0 && !client.IsStopping; left--)

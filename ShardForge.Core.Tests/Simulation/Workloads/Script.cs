@@ -128,7 +128,7 @@ internal sealed partial class Script(Client client, string database)
                     .Select(static row => string.Join('|', row.Columns.Select(column => $"{column}={row.Get<string?>(column)}")))
                     .Order(StringComparer.Ordinal).ToListAsync());
             case [@"\backup"]:
-                await client.Db.BackupAsync(_backups, new() { Chain = database });
+                await client.Db.BackupAsync(_backups, new() { Chain = database, Unencrypted = true });
                 break;
             case [@"\restore", var table]:
                 return await RestoreAsync(table);
@@ -146,7 +146,8 @@ internal sealed partial class Script(Client client, string database)
         try
         {
             await client.Db.RestoreAsync(
-                _backups, new() { Chain = database, Database = database, TargetDatabase = database, Tables = [table] });
+                _backups,
+                new() { Chain = database, Database = database, TargetDatabase = database, Tables = [table], AcceptDifferences = true });
             return "none";
         }
         catch (InvalidOperationException error) when (error.Message.EndsWith("No table was restored.", StringComparison.Ordinal))

@@ -12,7 +12,7 @@ namespace ShardForge.Admin.Restoring;
 /// </remarks>
 internal sealed class ImportedDefinitions(TableImport import, StoredDefinitions source, StoredDefinitions target, DdlContext context)
 {
-    /// <returns>Warnings about the imported definitions that need something which the target lacks.</returns>
+    /// <returns>Sentences about the imported definitions that need something which the target lacks.</returns>
     public async Task<string[]> KeepAsync()
     {
         Dictionary<DefinitionKey, Definition> meant = FindImported().Concat(FindContested()).ToDictionary();
@@ -25,10 +25,12 @@ internal sealed class ImportedDefinitions(TableImport import, StoredDefinitions 
         return Array.ConvertAll(lost, static site => $"The definition of {site.Name} refers to a missing or changed object.");
     }
 
-    // A table's rules are its last sites, and are not imported. Columns and fields keep their names.
+    // A policy may have been left out. Columns and fields keep their names.
     private IEnumerable<KeyValuePair<DefinitionKey, Definition>> FindImported() =>
         from added in import.Added
-        from sites in DefinitionSite.AllOf(source.Catalog, Oids.IdOf(added.Key)).Zip(DefinitionSite.AllOf(context.Catalog, added.Value))
+        from sites in DefinitionSite.AllOf(source.Catalog, Oids.IdOf(added.Key))
+            .Where(site => site.Key.Kind != DefinitionKind.Rule || import.Added.ContainsKey(Oids.Of(site.Key.Part)))
+            .Zip(DefinitionSite.AllOf(context.Catalog, added.Value))
         let definition = source.Get(sites.First)
         where definition.Fault is null
         select KeyValuePair.Create(sites.Second.Key, definition with

@@ -32,6 +32,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
     private SortedDictionary<byte[], byte[]> _rows = [];
     private CatalogImage _source = CatalogImage.Empty;
     private CatalogImage[] _databases = [];
+    private RestoreOptions _options = null!;
     private string? _target;        // the database to create or to import tables into
     private Table[]? _chosen;       // null when whole databases are restored
 
@@ -55,7 +56,7 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
     public async Task LoadAsync(
         SortedDictionary<byte[], byte[]> definitions, RestoreOptions options, CancellationToken cancellationToken)
     {
-        _rows = definitions;
+        (_rows, _options) = (definitions, options);
         CatalogReader catalogs = new();
         _source = await catalogs.ReadAsync(new BackupCatalogRowStore(definitions), cancellationToken).ConfigureAwait(false);
         if (options.Database is { } name)
@@ -168,10 +169,13 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         using SqlSession session = new(engine.For(target.Databases.Find(target.Database)!));
         StoredDefinitions source = new(_source, session.CreateContext(_source)), before = new(target, session.CreateContext(target));
         (TableDependencies needs, TableImport import) = (new(source, tables), new(_source, target, store));
-        Warnings = import.Run(tables, await moveStates(needs.SequencesMissingIn(target)).ConfigureAwait(false), needs);
+        import.Run(tables, await moveStates(needs.SequencesMissingIn(target)).ConfigureAwait(false), needs);
         CatalogImage after = await session.Engine.Catalogs.ReadAsync(store, cancellationToken).ConfigureAwait(false);
         DdlContext context = new(store, after, session.CreateContext(after), cancellationToken);
-        Warnings = [.. Warnings, .. await new ImportedDefinitions(import, source, before, context).KeepAsync().ConfigureAwait(false)];
+        string[] differences =
+            [.. import.Differences, .. await new ImportedDefinitions(import, source, before, context).KeepAsync().ConfigureAwait(false)];
+        _options.RequireAccepted(differences, "No table was restored.");
+        Warnings = [.. import.Warnings, .. differences];
     }
 
     private async Task ReplaceAllAsync(

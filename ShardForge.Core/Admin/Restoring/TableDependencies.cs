@@ -34,7 +34,9 @@ internal sealed class TableDependencies
             tables.SelectMany(ExtensionsOf), sites.Where(static site => site.Key.Kind == DefinitionKind.Index));
         Follow();
         _shaping = [.. _objects.Keys];
-        Add([], [], sites.Where(static site => site.Key.Kind < DefinitionKind.Query));
+        Trigger[] triggers = [.. tables.SelectMany(table => catalog.FindRules(table.Id)?.Triggers ?? [])];
+        Add(triggers.Select(static trigger => trigger.Function), triggers.SelectMany(static trigger => trigger.Arguments),
+            sites.Where(static site => site.Key.Kind is < DefinitionKind.Query or DefinitionKind.Rule));
         Follow();
 
         // No expression names a cast, so the casts of the imported types come along.

@@ -24,17 +24,22 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     private readonly HashSet<(string Schema, string Name)> _names = [];
     private readonly HashSet<string> _schemas = [.. target.Schemas];
     private readonly HashSet<long> _referenced = [];
-    private readonly List<string> _warnings = [];
+    private readonly List<string> _warnings = [], _differences = [];
 
     /// <summary>Maps the OID that each imported object has in the source to its new id.</summary>
     public IReadOnlyDictionary<uint, long> Added => _added;
 
+    /// <summary>What has come back in another form, such as under another name.</summary>
+    public IEnumerable<string> Warnings => _warnings.Distinct(StringComparer.Ordinal);
+
+    /// <summary>What could not be brought back. The caller has to accept that.</summary>
+    public IEnumerable<string> Differences => _differences.Distinct(StringComparer.Ordinal);
+
     /// <param name="tables">The source tables, with their storage ids in the target.</param>
     /// <param name="sequences">The sequences to add, with their state ids in the target.</param>
     /// <param name="needs">The dependencies of the tables.</param>
-    /// <returns>Warnings about anything that was renamed or left out.</returns>
     /// <exception cref="InvalidOperationException">An object in the target conflicts with the import.</exception>
-    public IReadOnlyList<string> Run(IReadOnlyList<Table> tables, IReadOnlyList<Sequence> sequences, TableDependencies needs)
+    public void Run(IReadOnlyList<Table> tables, IReadOnlyList<Sequence> sequences, TableDependencies needs)
     {
         foreach (Table table in tables)
         {
@@ -59,9 +64,14 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             Add(sequence);
         foreach (Table table in tables)
             Add(table, types);
+        foreach (Table table in tables)
+        {
+            AddRules(table);
+            _differences.AddRange(FindLostUsers(table));
+        }
+
         AddPrivilegesAndComments();
         _change.Finish();
-        return [.. _warnings.Distinct(StringComparer.Ordinal)];
     }
 
     /// <summary>Returns the OID that an object of the source has in the target after the import, or null if it is missing.</summary>
@@ -217,16 +227,85 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             })],
             Checks = [.. table.Checks.Select(check => check with { Oid = IdOf(check.Oid) })],
             ForeignKeys = [.. table.ForeignKeys.Select(key => Redirect(table, key)).OfType<ForeignKey>()],
+            Statistics = [.. table.Statistics.Select(each => Renumber(table, each))],
         };
         foreach (StoredEntry row in CatalogRows.Of(added))
             Put(row);
+    }
+
+    private ExtendedStatistics Renumber(Table table, ExtendedStatistics statistics)
+    {
+        AddSchema(statistics.Schema);
+        HashSet<string> taken = [.. target.GetStatistics().Select(static each => each.Statistics)
+            .Where(each => each.Schema == statistics.Schema).Select(static each => each.Name)];
+        string name = statistics.Name;
+        for (int number = 1; taken.Contains(name) || (name != statistics.Name && table.Statistics.Any(each => each.Name == name)); number++)
+            name = WithSuffix(statistics.Name, number);
+        if (name != statistics.Name)
+            _warnings.Add($"{statistics.Name} is restored as {name}, since its name is taken.");
+        return statistics with { Id = IdOf(statistics.Id), Name = name };
+    }
+
+    // Their texts are bound afterwards, by ImportedDefinitions. One that lacks an object fails when it is used, so it lets nothing pass.
+    private void AddRules(Table table)
+    {
         if (source.FindRules(table.Id) is not { } rules)
             return;
+        RowRules added = rules with
+        {
+            Relation = IdOf(table.Id),
+            DisabledConstraints = [.. rules.DisabledConstraints.Where(IsAdded).Select(IdOf)],
+        };
+        added = added.With(rules.All.Select(rule => Renumber(table, rule)).OfType<RowRule>());
+        if (!added.IsEmpty)
+            _change.Put(added);
+    }
 
-        // Row-level security stays on, so that the restored privileges show no row until there are policies again.
-        _change.Put(new RowRules(added.Id) { HasRowSecurity = rules.HasRowSecurity, ForcesRowSecurity = rules.ForcesRowSecurity });
-        _warnings.AddRange(
-            rules.All.Select(rule => $"The {NamedObject.WordOf(rule.Kind)} {rule.Name} of {table.Name} is left out. Create it again."));
+    private RowRule? Renumber(Table table, RowRule rule)
+    {
+        switch (rule)
+        {
+            case Trigger trigger:
+                return trigger with
+                {
+                    Id = IdOf(trigger.Id),
+                    Function = OidOf(trigger.Function),
+                    Constraint = trigger.Constraint == 0 ? 0 : IdOf(trigger.Constraint),
+                    Referenced = trigger.Referenced != 0 && FindOid(Oids.Of(trigger.Referenced)) is { } other ? Oids.IdOf(other) : 0,
+                };
+            case Policy policy:
+                uint[] roles = [.. policy.Roles.Select(RoleOf).OfType<uint>()];
+                if (roles.Length > 0)
+                    return policy with { Id = IdOf(policy.Id), Roles = roles };
+                _differences.Add($"The policy {policy.Name} of {table.Name} is left out: the cluster has none of its roles.");
+                return null;
+            default:
+                return rule with { Id = IdOf(rule.Id) };
+        }
+    }
+
+    // These objects of the cluster used the table at the time of the backup. They now use its renamed successor, or nothing.
+    private IEnumerable<string> FindLostUsers(Table table)
+    {
+        foreach (Reference reference in source.ReferencesTo(table.Id))
+        {
+            if (!IsAdded(reference.Table.Id) && target.TryGetTable(reference.Table.Schema, reference.Table.Name, out _))
+                yield return $"The foreign key {reference.Key.Name} of {reference.Table.Name} does not refer to the restored {table.Name}.";
+        }
+
+        foreach (View view in source.Views.Where(view => view.Sources.Contains(table.Id)))
+        {
+            if (target.TryGetView(view.Schema, view.Name, out _) || target.TryGetTable(view.Schema, view.Name, out _))
+                yield return $"The view {view.Name} does not read the restored {table.Name} until it is created again.";
+            else
+                _warnings.Add($"The view {view.Name} on {table.Name} is not restored with it.");
+        }
+
+        foreach (Publication publication in source.Defined.All.OfType<Publication>().Where(each => each.Tables.ContainsKey(table.Id)))
+        {
+            if (target.Defined.All.OfType<Publication>().Any(there => there.Name == publication.Name && !there.IsOfAllTables))
+                yield return $"The publication {publication.Name} does not have the restored {table.Name} until it is added again.";
+        }
     }
 
     private long SequenceOf(Sequence sequence) =>
@@ -240,7 +319,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         Table was = source.GetTable(key.ReferencedTable);
         if (!target.TryGetTable(was.Schema, was.Name, out Table? now) || FindKey(was, key, now) is not { } columns)
         {
-            _warnings.Add($"The foreign key {key.Name} of {table.Name} is left out: the cluster has no table {was.Name} with that key.");
+            _differences.Add($"The foreign key {key.Name} of {table.Name} is left out: the cluster has no table {was.Name} with that key.");
             return null;
         }
 
@@ -304,7 +383,11 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             return oid;
         uint? found = target.Security.Find(role.Name)?.Oid;
         if (found is null)
-            _warnings.Add($"The cluster has no role {role.Name}: its privileges are left out, and what it owned is the administrator's.");
+        {
+            _differences.Add(
+                $"The cluster has no role {role.Name}: its privileges are left out, and what it owned is the administrator's.");
+        }
+
         return found;
     }
 
@@ -334,16 +417,21 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
     {
         if (TryTake(schema, name))
             return name;
-        string stem = name;
         for (int number = 1; ; number++)
         {
-            while (System.Text.Encoding.UTF8.GetByteCount($"{stem}{number}") > Identifiers.BytesMax || char.IsHighSurrogate(stem[^1]))
-                stem = stem[..^1];
-            if (source.IsTaken(schema, $"{stem}{number}") || !TryTake(schema, $"{stem}{number}"))
+            string other = WithSuffix(name, number);
+            if (source.IsTaken(schema, other) || !TryTake(schema, other))
                 continue;
-            _warnings.Add($"{name} is restored as {stem}{number}, since its name is taken.");
-            return $"{stem}{number}";
+            _warnings.Add($"{name} is restored as {other}, since its name is taken.");
+            return other;
         }
+    }
+
+    private static string WithSuffix(string stem, int number)
+    {
+        while (System.Text.Encoding.UTF8.GetByteCount($"{stem}{number}") > Identifiers.BytesMax || char.IsHighSurrogate(stem[^1]))
+            stem = stem[..^1];
+        return $"{stem}{number}";
     }
 
     private void Put(StoredEntry row) => store.Put(row.Key, row.Value);

@@ -47,6 +47,13 @@ internal static class ChainOwnership
                 + $"({owner.Path}). {Unchanged} To change the key, make {TakeOver}.");
     }
 
+    /// <summary>
+    /// Returns the key with which a backup is checked. An encrypted node needs a key, so it may bring one to a plain chain unasked. Its
+    /// backup then finds no base with that key, and is full.
+    /// </summary>
+    public static BackupEncryption? KeyToCheck(ChainState state, BackupEncryption? encryption, bool isSourceEncrypted) =>
+        isSourceEncrypted && state.Backups.Count > 0 && state.Backups.All(static backup => backup.Key is null) ? null : encryption;
+
     private static async Task<Owner?> FindOwnerAsync(ChainState state, CancellationToken cancellationToken)
     {
         if (state.Backups is [.., { } newest])

@@ -35,6 +35,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
     public async Task<BackupInfo> RunAsync(CancellationToken cancellationToken)
     {
         BackupCatalog.CheckChain(options.Chain);
+        source.CheckEncryption(options.Encryption, options.Unencrypted);
         return await client.Context.Tasks.RunCancellableAsync("backup", $"chain {options.Chain}", async (job, token) =>
         {
             job.ShowProgress("keys", _progress.Read);
@@ -69,7 +70,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
     private async Task<BackupInfo> WriteAsync(BackupHold hold, CancellationToken cancellationToken)
     {
         ChainState state = await ChainState.ReadAsync(_catalog, options.Chain, cancellationToken).ConfigureAwait(false);
-        BackupStart start = new(state, options, source.Cluster, hold.IsKnown);
+        BackupStart start = new(state, options, source.Cluster, hold.IsKnown) { IsSourceEncrypted = source.IsEncrypted };
         await start.CheckAsync(cancellationToken).ConfigureAwait(false);
         BackupManifest? follows = await start.FindBaseAsync(cancellationToken).ConfigureAwait(false);
         if (follows?.Timestamp > hold.At.Value)
@@ -154,9 +155,14 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
     {
         ChainState state = await ChainState.ReadAsync(_catalog, options.Chain, cancellationToken).ConfigureAwait(false);
         bool takesOver = options.Full && options.MayTakeOver;
-        await ChainOwnership.CheckAsync(state, source.Cluster, options.Encryption, takesOver, cancellationToken).ConfigureAwait(false);
+        BackupEncryption? key = ChainOwnership.KeyToCheck(state, options.Encryption, source.IsEncrypted);
+        await ChainOwnership.CheckAsync(state, source.Cluster, key, takesOver, cancellationToken).ConfigureAwait(false);
         if (!manifest.IsFull && state.FaultOf(manifest with { Objects = [] }) is { } fault)
             throw new HistoryGoneException(fault.Message);
+
+        // Pruning takes a backup that began a week before the newest one for abandoned, and deletes its files.
+        if (manifest.Objects.Select(part => state.FaultOf(manifest.Folder, part)).OfType<Exception>().FirstOrDefault() is { } lost)
+            throw lost;
         IEnumerable<string> clusters = state.Backups.Select(static backup => backup.Cluster);
         return manifest with { FormerClusters = [.. clusters.Except([source.Cluster], StringComparer.Ordinal)] };
     }

@@ -29,6 +29,9 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
         }
     }
 
+    /// <inheritdoc cref="BackupSource.IsEncrypted"/>
+    public bool IsSourceEncrypted { get; init; }
+
     /// <summary>Whether a backup was interrupted, or is being made by another call.</summary>
     public bool HasUnfinished => Unfinished.Any();
 
@@ -41,7 +44,8 @@ internal sealed class BackupStart(ChainState state, BackupOptions options, strin
     public async Task CheckAsync(CancellationToken cancellationToken)
     {
         bool takesOver = options.Full && options.MayTakeOver;
-        await ChainOwnership.CheckAsync(state, cluster, options.Encryption, takesOver, cancellationToken).ConfigureAwait(false);
+        BackupEncryption? key = ChainOwnership.KeyToCheck(state, options.Encryption, IsSourceEncrypted);
+        await ChainOwnership.CheckAsync(state, cluster, key, takesOver, cancellationToken).ConfigureAwait(false);
         if (options.Full || Newest is null || await OpenAsync(Newest, cancellationToken).ConfigureAwait(false) is not { } opened)
             return;
         if (!BackupRanges.Covers(options.Range, opened.Details.Range))

@@ -40,6 +40,8 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
         ChainState state = await ChainState.ReadAsync(_catalog, options.Chain, cancellationToken).ConfigureAwait(false);
         PlanReader reader = await FindPlanAsync(state, note, cancellationToken).ConfigureAwait(false);
         (RestorePlan plan, IReadOnlyList<PlanTable> tables) = (reader.Plan, reader.Tables);
+        if (!isResumed && FindGap(state, plan) is { } gap)
+            options.RequireAccepted([gap], "Nothing was changed.");
         if (HasSql)
             await LoadDefinitionsAsync(reader, tables, cancellationToken).ConfigureAwait(false);
         try
@@ -92,11 +94,15 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
             yield return $"{last.Folder} is a backup of the range {reader.Saved} only. No key outside it was restored.";
         if (Asked is not null)
             yield break;
-        if (state.GapsAfter(reader.Plan.Target.Value, last.Cluster).FirstOrDefault() is { } gap)
-            yield return $"The archive has {gap} and no backup after it, so the later changes are missing.";
+        if (FindGap(state, reader.Plan) is { } gap)
+            yield return gap;
         if (state.DescribeForeignSegment() is { } foreign)
             yield return foreign;
     }
+
+    private string? FindGap(ChainState state, RestorePlan plan) =>
+        Asked is null && state.GapsAfter(plan.Target.Value, plan.Backups[^1].Cluster).FirstOrDefault() is { } gap
+            ? $"The archive has {gap} and no backup after it, so the later changes are missing." : null;
 
     private async Task<(long Keys, long Bytes)> CountAsync(RestoreScope scope, CancellationToken cancellationToken)
     {

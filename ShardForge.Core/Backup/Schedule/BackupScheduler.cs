@@ -22,6 +22,8 @@ internal sealed partial class BackupScheduler(
     Func<BackupSource> source, Func<DateTimeOffset> clusterTime, ILogger logger)
 {
     private const string LeaseName = "backup-schedule";
+    private const string CopyRemedy = "If this cluster is a copy of another one, set backup.store to none, or choose another backup.chain. "
+        + "Otherwise run `shardforge backup now --full`.";
 
     private static readonly TimeSpan s_round = TimeSpan.FromSeconds(5), s_retryPause = TimeSpan.FromMinutes(1);
 
@@ -34,6 +36,7 @@ internal sealed partial class BackupScheduler(
     private volatile ScheduleRecord? _record;
     private volatile FailedBackup? _failure, _pruneFailure;
     private volatile NotDue? _notDue;
+    private volatile ScheduleRecord? _inherited;
 
     /// <summary>What a round has read that found no backup due, and how far the cluster's clock was ahead of this node's.</summary>
     private sealed record NotDue(BackupSchedule Schedule, ScheduleRecord Record, TimeSpan ClockOffset);
@@ -41,6 +44,9 @@ internal sealed partial class BackupScheduler(
     private sealed record FailedBackup(BackupSchedule Schedule, DateTimeOffset At, string Message);
 
     public BackupSchedule Schedule => schedule();
+
+    /// <summary>The data directory's instance id, and the place that tells it from its copies. Null if it cannot be copied.</summary>
+    public (string Instance, string Place)? Directory { get; init; }
 
     private DateTimeOffset Now => client.Context.TimeProvider.GetUtcNow();
 
@@ -74,6 +80,8 @@ internal sealed partial class BackupScheduler(
                 if (current.Store is not null)
                     await ThreadPoolYield.OffLoop();        // the store may be the application's
                 NamedStore? store = FindStore(current);
+                if (store is not null && !await TryClaimAsync(current, record!, stopping).ConfigureAwait(false))
+                    store = null;
                 bool archives = store is not null && current.IsArchiving;
                 await _archive.UpdateAsync(store, archives ? record : null, archives ? source().Cluster : "", stopping)
                     .ConfigureAwait(false);
@@ -112,6 +120,8 @@ internal sealed partial class BackupScheduler(
         await using (lease.ConfigureAwait(false))
         {
             ScheduleRecord record = await ReadAsync(current, cancellationToken).ConfigureAwait(false);
+            if (!await TryClaimAsync(current, record, cancellationToken).ConfigureAwait(false) && !isFull)
+                throw new InvalidOperationException($"{DescribeCopy(current)} {CopyRemedy} Nothing was done.");
             return await BackUpAsync(current, record, FindStore(current)!, isFull, lease, cancellationToken).ConfigureAwait(false);
         }
     }
@@ -136,6 +146,8 @@ internal sealed partial class BackupScheduler(
 
         if (_record is not { } record || !record.IsOf(current))
             return problems;
+        if (IsCopy(record))
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.BackupOverdue, nodeId, DescribeCopy(current), CopyRemedy));
         if (current.IsOverdue(record, clusterTime()))
         {
             string last = record.LastBackup is { } at ? $"the last one is from {at:u}" : "there has been none";
@@ -163,6 +175,27 @@ internal sealed partial class BackupScheduler(
 
         static HealthProblem Stopped(string text, string remedy) =>
             HealthProblem.Degraded(HealthProblemKinds.ArchiveStopped, node: null, text, remedy);
+    }
+
+    private bool IsCopy(ScheduleRecord record) =>
+        Directory is var (instance, place) && record.Places?.GetValueOrDefault(instance) is { } known && known != place;
+
+    private string DescribeCopy(BackupSchedule current) => $"The data directory of node {nodeId} has been copied or moved, so the node "
+        + $"neither writes to the chain '{current.Chain}' in '{current.Store}' nor prunes it.";
+
+    // A copy of a cluster has the original's id and schedule, and would mix its backups into the chain and prune the original's (R268).
+    // It is taken for the original once its cluster has made a backup: by a node that has stayed in place, or on request.
+    private async Task<bool> TryClaimAsync(BackupSchedule current, ScheduleRecord record, CancellationToken cancellationToken)
+    {
+        if (Directory is not var (instance, place) || record.Places?.GetValueOrDefault(instance) == place)
+            return true;
+        if (IsCopy(record) && (_inherited ??= record).LastBackup == record.LastBackup)
+            return false;
+        await RecordAsync(current, before => before with
+        {
+            Places = new Dictionary<string, string>(before.Places?.AsEnumerable() ?? [], StringComparer.Ordinal) { [instance] = place },
+        }, cancellationToken).ConfigureAwait(false);
+        return true;
     }
 
     private bool IsPausing(BackupSchedule current) => _failure is { } failure && failure.Schedule == current
@@ -217,6 +250,7 @@ internal sealed partial class BackupScheduler(
             {
                 Chain = current.Chain,
                 Encryption = store.Encryption,
+                Unencrypted = store.Unencrypted,
                 Full = isFull || current.NeedsFull(record, clusterTime()),
                 MayTakeOver = isFull,
             };

@@ -30,6 +30,9 @@ internal sealed record ScheduleRecord(string Store, string Chain, DateTimeOffset
     /// <summary>When a backup was last cancelled, or null if one has been completed since.</summary>
     public DateTimeOffset? CancelledAt { get; init; }
 
+    /// <summary>Where each data directory was when it last served this schedule, by its instance id (R268). 0.6 drops it.</summary>
+    public IReadOnlyDictionary<string, string>? Places { get; init; }
+
     /// <summary>Reads the record of the schedule's store and chain, and creates it if there is none.</summary>
     public static async Task<ScheduleRecord> ReadAsync(StoreClient client, BackupSchedule schedule, CancellationToken cancellationToken)
     {

@@ -84,9 +84,9 @@ internal sealed class ScheduledArchive(StoreClient client, Func<DateTimeOffset> 
 }
 
 /// <summary>A backup store from the node's configuration.</summary>
-internal sealed record NamedStore(IObjectStore Objects, BackupEncryption? Encryption)
+internal sealed record NamedStore(IObjectStore Objects, BackupEncryption? Encryption, bool Unencrypted = false)
 {
     public static NamedStore Of(BackupStoreOptions options, UnixFileMode? directoryMode) => new(
         options.Store ?? new FolderObjectStore(options.Folder!) { DirectoryMode = directoryMode },
-        options.Passphrase is { } passphrase ? BackupEncryption.FromPassphrase(passphrase) : options.Encryption);
+        options.Passphrase is { } passphrase ? BackupEncryption.FromPassphrase(passphrase) : options.Encryption, options.Unencrypted);
 }

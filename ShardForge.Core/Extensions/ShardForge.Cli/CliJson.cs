@@ -48,10 +48,14 @@ internal sealed record Backup(string Chain, string Name, bool IsFull, DateTimeOf
     [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
     public string? Problem { get; init; }
 
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)]
+    public bool? IsEncrypted { get; init; }
+
     public static Backup Of(BackupInfo info) =>
         new(info.Chain, info.Name, info.IsFull, info.Timestamp.Time, info.Timestamp.ToString(), info.Keys, info.Bytes)
         {
             Problem = info.Problem,
+            IsEncrypted = info.IsEncrypted,
         };
 }
 

@@ -37,6 +37,12 @@ internal sealed class Session(ParseResult parsed, ToolConsole console, CommonOpt
     {
         const string Section = ShardForgeConfigurationExtensions.DefaultSection, Key = $"{Section}:{nameof(ShardForgeConfig.Encryption)}";
         IConfigurationSection given = new ConfigurationBuilder().AddEnvironmentVariables().Build().GetSection(Key);
+        if (given.AsEnumerable().FirstOrDefault(static each => each.Value is "").Key is { } empty)
+        {
+            throw new UsageException($"The variable {empty.Replace(":", "__", StringComparison.Ordinal)} is set, and is empty. Nothing was "
+                + "done. Give it the passphrase, or unset it for a node that is not encrypted.");
+        }
+
         return !given.Exists() ? null
             : new ConfigurationBuilder().AddInMemoryCollection(given.AsEnumerable()).Build().GetShardForgeConfig().Encryption;
     }

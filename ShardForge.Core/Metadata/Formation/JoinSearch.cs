@@ -1,6 +1,7 @@
 using System.Net;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Rebalancing;
+using ShardForge.Metadata.Settings;
 
 namespace ShardForge.Metadata.Formation;
 
@@ -21,7 +22,7 @@ internal sealed class JoinSearch(MetadataOptions options, IReadOnlyList<EndPoint
     public string? Wait => _wait;
 
     /// <returns>The addresses to ask in this round, or null if the node's former peers are all empty, so that it forms a cluster.</returns>
-    /// <exception cref="ConfigurationException">The addresses lead to two clusters, or the cluster is gone.</exception>
+    /// <exception cref="ConfigurationException">The addresses lead to two clusters, the cluster is gone, or it needs a key.</exception>
     public async Task<IReadOnlyList<EndPoint>?> NextAsync(CancellationToken cancellationToken)
     {
         ClusterSurvey survey = await _inquiry.SurveyAsync(named, cancellationToken).ConfigureAwait(false);
@@ -37,6 +38,7 @@ internal sealed class JoinSearch(MetadataOptions options, IReadOnlyList<EndPoint
             ?? Choose(await _inquiry.SurveyAsync(_members.Except(named), cancellationToken).ConfigureAwait(false));
         if (cluster?.State is not { } state)
             return Ask([.. named.Union(_members)]);
+        EncryptedNodes.CheckJoin(state, options);
         _members = [.. state.AddressesExcept(options.NodeId)];
         if (state.FindNode(options.NodeId) is not { IsInMemory: false } earlier || earlier.InstanceId == options.InstanceId
             || InMemoryInstance.Is(options.InstanceId) || Replacement.FindHeld(state, earlier) is not [_, ..] held)

@@ -5,9 +5,10 @@ namespace ShardForge.Metadata.Formats;
 
 /// <summary>The file <c>disks</c> in a data directory, which lists the node's other directories (R65).</summary>
 /// <remarks><code>
-/// content | log disk guid | data directory is listed flag | count | disk | disk | ... |        in a <see cref="MetadataFile"/>
+/// content | log disk guid | data directory is listed flag | count | disk | ... | home string |        in a <see cref="MetadataFile"/>
 /// disk    | id guid | path string | is listed flag | has failed flag |
 /// </code>
+/// Version 0.6 neither reads nor writes the last field.
 /// The file does not say where a replica is: that is the disk that has the directory of its current generation (R33).
 /// </remarks>
 /// <param name="LogDisk">The disk that has the node log. The data directory has the empty id.</param>
@@ -21,6 +22,9 @@ internal sealed record DiskMap(Guid LogDisk, bool IsHomeListed, IReadOnlyList<Di
 
     /// <summary>The map of a node that has only its data directory. Such a node has no file.</summary>
     public static DiskMap HomeOnly { get; } = new(Guid.Empty, IsHomeListed: true, []);
+
+    /// <summary>The path of the data directory that has used the disks last, or null if it is not known.</summary>
+    public string? Home { get; init; }
 
     /// <exception cref="CorruptionException">The file is corrupt, or is missing although the identity says that there is one.</exception>
     public static DiskMap Read(IFileSystem files, string dataDirectory, NodeIdentity? identity)
@@ -38,7 +42,7 @@ internal sealed record DiskMap(Guid LogDisk, bool IsHomeListed, IReadOnlyList<Di
         DiskRecord[] others = new DiskRecord[reader.Count()];
         for (int i = 0; i < others.Length; i++)
             others[i] = new DiskRecord(reader.Guid(), reader.Text(), reader.Flag(), reader.Flag());
-        return new DiskMap(logDisk, isHomeListed, others);
+        return new DiskMap(logDisk, isHomeListed, others) { Home = reader.IsAtEnd ? null : reader.Text() };
     }
 
     /// <summary>Durably replaces the file.</summary>
@@ -47,6 +51,8 @@ internal sealed record DiskMap(Guid LogDisk, bool IsHomeListed, IReadOnlyList<Di
         MetadataWriter writer = new MetadataWriter().Guid(LogDisk).Flag(IsHomeListed).Number(Others.Count);
         foreach (DiskRecord disk in Others)
             writer.Guid(disk.Id).Text(disk.Path).Flag(disk.IsListed).Flag(disk.HasFailed);
+        if (Home is not null)
+            writer.Text(Home);
         MetadataFile.Save(files, Path.Combine(dataDirectory, FileName), Magic, writer.Written);
     }
 }

@@ -26,7 +26,9 @@ internal static class SettingValues
     /// <param name="name">The name of one setting, or null for all.</param>
     public static IReadOnlyList<SettingChange> History(ClusterState state, string? name) =>
     [
-        .. state.ChangedSettings.Changes.Where(change => name is null ? change.Name != SettingTable.PurgeName : change.Name == name)
+        .. state.ChangedSettings.Changes
+            .Where(change => name is null ? change.Name != SettingTable.PurgeName && !EncryptedNodes.IsName(change.Name)
+                : change.Name == name)
             .Reverse().Select(static change =>
             new SettingChange
             {

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Backup;
 using ShardForge.Backup.Stores;
 using ShardForge.Storage;
@@ -7,15 +8,20 @@ namespace ShardForge.Node.Cold;
 
 /// <summary>Compares a node's objects with its stubs, and deletes those that no stub has named for a day. One caller at a time.</summary>
 /// <remarks>
-/// <para>A copy of a data directory has the same ids and stubs as the original, so each would delete objects that the other needs. To
-/// notice that, a node keeps an <i>owner marker</i>, an object with a random name, and deletes nothing while it sees a marker that its own
-/// directory has not written. A snapshot of a running node's volume knows the marker of its moment. So the marker is replaced whenever the
-/// directory moves on: at the start, before and after uploads, every hour, and at a graceful stop.</para>
+/// <para>A copy of a data directory has the same ids and stubs as the original, so each would delete objects that the other needs. So a
+/// node keeps an <i>owner marker</i>, the object <c>owner-PLACE-RANDOM</c>, and deletes nothing while it sees a marker that is not its own
+/// (R268). A marker is its own if its ledger lists it, and it names the directory's <see cref="DirectoryPlace"/>, or none as in 0.6.</para>
+/// <para>A snapshot that is mounted in the original's place knows the marker of its moment. So the marker is replaced whenever the
+/// directory moves on: at the start, before and after uploads, every hour, and at a graceful stop. A running node also writes a new one
+/// when its marker is gone, and a purge gives it the time for that.</para>
 /// <para>Uploads run in the same loop, so an object without a stub is never about to get one. A stub that moves between directories can
 /// escape one scan, but a deletion needs every scan of a day to miss it, or two in a row during a purge.</para>
 /// </remarks>
 internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectStore store, ColdObjects objects, string prefix)
 {
+    /// <summary>The rounds that a purge waits after a marker has gone. If its writer still runs, it looks every ten rounds.</summary>
+    private const int ObjectionRounds = 30;
+
     private static readonly TimeSpan s_grace = TimeSpan.FromDays(1), s_listTimeout = TimeSpan.FromMinutes(10);
 
     /// <summary>A sweep replaces an older marker. This is less than the time between two sweeps.</summary>
@@ -23,7 +29,8 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
 
     private readonly string _markerPrefix = $"{prefix}owner-";
     private ColdLedger? _ledger;
-    private bool _isPostponed;
+    private bool _isPostponed, _hasEarlierMarkers;
+    private long? _takenOverAt;
     private string? _marker;
     private DateTimeOffset _markedAt;
 
@@ -51,7 +58,7 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
     public async Task RenewMarkerAsync(CancellationToken cancellationToken)
     {
         ColdLedger ledger = await LoadAsync().ConfigureAwait(false);
-        string marker = _markerPrefix + NewName();
+        string marker = $"{_markerPrefix}{core.Location.Place}-{NewName()}";
         ledger.Markers.Add(marker);
         await BlockAsync(ledger.Save).ConfigureAwait(false);
         await ColdObjects.CallAsync(async token =>
@@ -60,8 +67,13 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
             await store.PutAsync(marker, content, onlyIfAbsent: false, token).ConfigureAwait(false);
         }, ColdObjects.Timeout, cancellationToken).ConfigureAwait(false);
         await RemoveMarkersAsync(ledger, kept: 1, cancellationToken).ConfigureAwait(false);
+        if (_hasEarlierMarkers)
+            (_hasEarlierMarkers, _takenOverAt) = (false, Stopwatch.GetTimestamp());
         (_marker, _markedAt, IsMarkerOutdated) = (marker, core.Config.TimeProvider.GetUtcNow(), false);
     }
+
+    /// <summary>Finds out whether another copy of this directory has taken this run's marker for its own, and has deleted it.</summary>
+    public async Task<bool> HasLostMarkerAsync() => _marker is { } own && !await ExistsAsync(own).ConfigureAwait(false);
 
     /// <summary>Finds out, without listing the store, whether a problem that the last sweep found may be over.</summary>
     public async Task<bool> MayHaveRecoveredAsync() => (ForeignMarker is { } marker && !await ExistsAsync(marker).ConfigureAwait(false))
@@ -88,14 +100,18 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         }
 
         Lost = lost;
-        ForeignMarker = listed.FirstOrDefault(name => IsMarker(name) && !ledger.Markers.Contains(name));
+        string? foreign = listed.FirstOrDefault(name => IsMarker(name) && !ledger.Markers.Contains(name));
+        if (foreign is null && ForeignMarker is not null)
+            _takenOverAt = Stopwatch.GetTimestamp();
+        ForeignMarker = foreign;
         if (_marker is not null && !listed.Contains(_marker))
             _marker = null;
         DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
         if (tables.Count > 0 && (_marker is null || (now - _markedAt).Duration() >= s_markerAge))
             await RenewMarkerAsync(core.Stopping).ConfigureAwait(false);
 
-        bool mayDelete = ForeignMarker is null && !_isPostponed && scan.Error is null;
+        bool awaitsObjection = isPurge && _takenOverAt is { } since && Stopwatch.GetElapsedTime(since) < ObjectionRounds * core.ColdRound;
+        bool mayDelete = ForeignMarker is null && !awaitsObjection && !_isPostponed && scan.Error is null;
         foreach (string name in ledger.Unnamed.Keys.Where(name => ForeignMarker is not null || !IsUnnamed(name)).ToArray())
             ledger.Unnamed.Remove(name);
         string[] due = [.. ledger.Unnamed.Where(each => isPurge || now - each.Value >= s_grace).Select(static each => each.Key)];
@@ -149,6 +165,9 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
             return _ledger;
         ColdLedger ledger = new(core.Location.Files, core.Location.Path);
         await BlockAsync(ledger.Load).ConfigureAwait(false);
+        ledger.Markers.RemoveAll(name => name[(name.LastIndexOf('/') + 1)..].Split('-') is [_, string place, _]
+            && place != core.Location.Place);
+        _hasEarlierMarkers = ledger.Markers.Count > 0;
         return _ledger = ledger;
     }
 

@@ -99,7 +99,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
         if (_sweep?.ForeignMarker is { } marker)
         {
             yield return Problem($"Another copy of the data directory of node {node} has used its cold storage, so no objects are deleted.",
-                $"When the other copy is gone for good, delete the object {marker}.");
+                $"When the other copy is gone for good, or if the directory has only been moved, delete the object {marker}.");
         }
 
         HealthProblem Problem(string text, string remedy) => HealthProblem.Degraded(HealthProblemKinds.ColdStorage, node, text, remedy);
@@ -209,7 +209,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
         if (Stopwatch.GetElapsedTime(_lookedAt) >= RoundsPerProbe * core.ColdRound)
         {
             _lookedAt = Stopwatch.GetTimestamp();
-            if (await sweep.MayHaveRecoveredAsync().ConfigureAwait(false))
+            if (await sweep.MayHaveRecoveredAsync().ConfigureAwait(false) || await sweep.HasLostMarkerAsync().ConfigureAwait(false))
                 _sweepsWanted = Math.Max(1, _sweepsWanted);
             else if (sweep.Lost.Count > 0)
                 await ReportLostAsync(sweep.Lost).ConfigureAwait(false);

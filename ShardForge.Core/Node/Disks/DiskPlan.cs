@@ -77,6 +77,7 @@ internal sealed class DiskPlan
         if (_disks.Find(disk => disk.Missing is not null && (disk == LogDisk || disk == StoredLogDisk)) is { } lost)
             throw Refused(Log, $"needs {lost.Path} for the node's log, and it is missing. {lost.Missing} Mount the disk");
         RequireOnlyCopies(config.NodeId, home);
+        RequireOwnDisks(home);
 
         string SettingOf(string path) => listed.Contains(path, comparer) ? Shards : Log;
     }
@@ -176,6 +177,21 @@ internal sealed class DiskPlan
                 throw Refused(Shards, $"needs {missing.Path} for the only copy of shard {hosted.Shard.Value}, and it is missing. "
                     + $"{missing.Missing} Mount the disk, or restore a backup");
             }
+        }
+    }
+
+    // A copy of the data directory alone remembers the original's disks, and would write to them, or empty them (R268).
+    private void RequireOwnDisks(string home)
+    {
+        if (Stored.Home is not { } earlier || !_files.FileExists(Path.Combine(earlier, DiskMap.FileName))
+            || DirectoryPlace.AreSame(_files, earlier, home) || NodeIdentity.Read(_files, earlier)?.InstanceId != _identity?.InstanceId)
+            return;
+        if (_disks.Find(disk => disk.Missing is null && Stored.Others.Any(
+            known => known.Id == disk.Id && string.Equals(known.Path, disk.Path, s_case))) is { } shared)
+        {
+            throw Refused(nameof(ShardForgeConfig.DataDirectory), $"{home} is a copy of {earlier}, and would change the files of that "
+                + $"node in {shared.Path}. Copy that directory too, and name the copy in {SettingOf(shared, StoredLogDisk)}. If this "
+                + $"directory replaces {earlier}, rename or delete that one first");
         }
     }
 

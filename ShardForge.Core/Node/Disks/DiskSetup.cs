@@ -63,7 +63,10 @@ internal static class DiskSetup
     }
 
     public static DiskMap MapOf(IReadOnlyList<Disk> disks, Disk logDisk) => new(logDisk.Id, disks[0].IsListed,
-        [.. disks.Skip(1).Select(static disk => new DiskRecord(disk.Id, disk.Path, disk.IsListed, disk.Missing is not null))]);
+        [.. disks.Skip(1).Select(static disk => new DiskRecord(disk.Id, disk.Path, disk.IsListed, disk.Missing is not null))])
+    {
+        Home = disks[0].Path,
+    };
 
     private static async Task<NodeIdentity> CreateNodeAsync(ShardForgeConfig config, IFileSystem files, Disk home, NodeLogOptions options)
     {
@@ -105,7 +108,8 @@ internal static class DiskSetup
         foreach (Disk disk in plan.Blank)
             new DiskIdentity(identity.InstanceId, disk.Id, identity.NodeId).Write(files, disk.Path);
         DiskMap map = MapOf(plan.Disks, from);
-        if (map.IsHomeListed != plan.Stored.IsHomeListed || !map.Others.SequenceEqual(plan.Stored.Others))
+        if (map.IsHomeListed != plan.Stored.IsHomeListed || !map.Others.SequenceEqual(plan.Stored.Others)
+            || (map.Others.Count > 0 && map.Home != plan.Stored.Home))
             map.Write(files, home.Path);
         bool hasOthers = map.Others.Count > 0;
         if (identity.HasOtherDisks != hasOthers)

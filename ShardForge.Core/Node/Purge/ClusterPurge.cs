@@ -5,21 +5,23 @@ using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.History;
 using ShardForge.Metadata.Settings;
-using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Upkeep;
 using ShardForge.Transactions;
 
 namespace ShardForge.Node.Purge;
 
 /// <summary>Starts and reports a purge on any node, and takes it through its phases on the leader of the metadata group (R264).</summary>
 /// <remarks>All state is in the <see cref="PurgeOrder"/>, and each change depends on its revision. So any later leader can go on.</remarks>
-internal sealed class ClusterPurge(NodeCore core, StoreClient client, DroppedRangeSweeper dropped, NodePurge own) : IPurgeHost
+internal sealed class ClusterPurge(NodeCore core, StoreClient client, SqlEngine sql, NodePurge own) : IPurgeHost
 {
     private const long DefaultBytesPerSecond = 64 * 1024 * 1024;
 
     private static readonly TimeSpan s_round = TimeSpan.FromMilliseconds(200), s_askLimit = TimeSpan.FromSeconds(5);
 
     private volatile string? _failure;
+    private volatile RowCopyErasure? _copies;
 
     public Task RunAsync() => core.Tasks.RepeatAsync(
         new("purge coordination", s_round, RunRoundAsync) { IsExpected = RecurringTask.IsOutage }, core.Stopping);
@@ -28,8 +30,8 @@ internal sealed class ClusterPurge(NodeCore core, StoreClient client, DroppedRan
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(bytesPerSecond ?? 1, nameof(bytesPerSecond));
         Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
-        if (!client.Context.Features.AreKnown(FeatureLevels.Purges))
-            throw new InvalidOperationException("A purge needs version 0.6 on every node. Upgrade them first. Nothing was changed.");
+        if (!client.Context.Features.AreKnown(FeatureLevels.PurgedCopies))
+            throw new InvalidOperationException("A purge needs version 0.7 on every node. Upgrade them first. Nothing was changed.");
         PurgeOrder order = new(PurgePhase.Sweeping, now, now, now, bytesPerSecond ?? DefaultBytesPerSecond);
         await TryStoreAsync(order, ifRevision: null, cancellationToken).ConfigureAwait(false);
         return await TellAsync($"A purge has started at {Show(now.Time)}.").ConfigureAwait(false);
@@ -56,7 +58,7 @@ internal sealed class ClusterPurge(NodeCore core, StoreClient client, DroppedRan
         IEnumerable<string> clients = core.Metadata.ClientNodes.Nodes.Select(static node => node.NodeId);
         string[] asked = [.. nodes.Union(order is { IsRunning: true } ? clients : [], StringComparer.Ordinal)];
         PurgeReport?[] reports = await AskAsync(asked, AdminQuestion.PurgeAndKeys, cancellationToken).ConfigureAwait(false);
-        return new()
+        PurgeStatus status = new()
         {
             State = order?.Phase switch
             {
@@ -80,12 +82,14 @@ internal sealed class ClusterPurge(NodeCore core, StoreClient client, DroppedRan
                 }),
             ],
         };
+        return status.State == PurgeState.Done ? await WithViewsAsync(status, cancellationToken).ConfigureAwait(false) : status;
     }
 
     public PurgeReport Report(bool countsKeys)
     {
         PurgeReport report = own.Report(countsKeys);
-        return _failure is { } failure ? report with { Obstacles = [.. report.Obstacles, $"Node {core.NodeId}: {failure}"] } : report;
+        string? obstacle = _failure ?? (_copies is { } copies && IsSweeping(copies.StartedAt) ? copies.Obstacle : null);
+        return obstacle is null ? report : report with { Obstacles = [.. report.Obstacles, $"Node {core.NodeId}: {obstacle}"] };
     }
 
     internal static string Show(DateTimeOffset time) => time.UtcDateTime.ToString("u", CultureInfo.InvariantCulture);
@@ -95,6 +99,21 @@ internal sealed class ClusterPurge(NodeCore core, StoreClient client, DroppedRan
 
     private static bool IsDone(PurgeReport? report, PurgeOrder? order) =>
         report is { Status.IsDone: true } && report.StartedAt == order?.StartedAt.Value;
+
+    private bool IsSweeping(Timestamp startedAt) => !core.Metadata.OldestSnapshotInCluster().IsZero
+        && PurgeOrder.Of(core.Metadata.Current) is { Phase: PurgePhase.Sweeping } order && order.StartedAt == startedAt;
+
+    private async Task<PurgeStatus> WithViewsAsync(PurgeStatus status, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return status with { MaterializedViews = await RowCopyErasure.ListViewsAsync(sql, cancellationToken).ConfigureAwait(false) };
+        }
+        catch (ShardForgeException error)
+        {
+            return status with { Obstacles = [$"The materialized views, which keep their own rows, cannot be listed: {error.Message}"] };
+        }
+    }
 
     private IEnumerable<string> FindHolds(ClusterState state, PurgeOrder order)
     {
@@ -138,14 +157,17 @@ internal sealed class ClusterPurge(NodeCore core, StoreClient client, DroppedRan
     {
         if (order.Phase == PurgePhase.Sweeping)
         {
-            await dropped.SweepAllAsync(stopping).ConfigureAwait(false);
+            RowCopyErasure copies = _copies = _copies?.StartedAt == order.StartedAt ? _copies : new(sql, order.StartedAt);
+            if (!await copies.TryRunAsync(() => IsSweeping(order.StartedAt)).ConfigureAwait(false))
+                return null;
+            await sql.SchemaChanges.Dropped.SweepAllAsync(stopping).ConfigureAwait(false);
             Timestamp swept = await client.TakeTimestampAsync(stopping).ConfigureAwait(false);
             return order with { Phase = PurgePhase.Erasing, DeletedBefore = swept, HistoryLimit = swept };
         }
 
         if (order.Phase == PurgePhase.Erasing)
         {
-            if (!await dropped.TryEraseUpToAsync(order.DeletedBefore, stopping).ConfigureAwait(false))
+            if (!await sql.SchemaChanges.Dropped.TryEraseUpToAsync(order.DeletedBefore, stopping).ConfigureAwait(false))
                 return null;
             bool hasDeleted = await DeadRowTraces.DeleteAsync(client, stopping).ConfigureAwait(false);
             Timestamp now = await client.TakeTimestampAsync(stopping).ConfigureAwait(false);

@@ -3,7 +3,7 @@ namespace ShardForge.Node.Purge;
 /// <summary>The phases of a purge, in their order. The names are stored.</summary>
 internal enum PurgePhase
 {
-    /// <summary>The rows of dropped tables are deleted, or marked for erasure.</summary>
+    /// <summary>Tables lose their copies of deleted values. Then the rows of dropped tables are deleted, or marked for erasure.</summary>
     Sweeping,
 
     /// <summary>The shards erase the large ranges, once their history limits allow it.</summary>

@@ -21,15 +21,21 @@ internal static class ArchiveCommands
         {
             Description = "Run until Ctrl+C or 'archive stop', and resume after node restarts. Always on for S3 and Azure.",
         };
+        Option<bool> unencrypted = BackupCommands.UnencryptedOption();
         ToolCommand start = new("start", "Starts archiving. Run it on each node: one uploads, and the others stand by.",
             "shardforge archive start /mnt/backup --chain nightly --data /var/lib/orders",
             "shardforge archive start s3://backups/orders --chain nightly --data /var/lib/orders")
         {
-            store, chain, stay,
+            store, chain, stay, unencrypted,
         };
         return host.RunOnNode(start, async (session, admin, token) =>
         {
-            ArchiveOptions options = new() { Chain = session.Get(chain)!, Encryption = BackupCommands.FindEncryption() };
+            ArchiveOptions options = new()
+            {
+                Chain = session.Get(chain)!,
+                Encryption = BackupCommands.FindEncryption(),
+                Unencrypted = session.Get(unencrypted),
+            };
             using StoreAddress place = new(session.Get(store));
             if (session.Get(stay) || place.Folder is not { } folder)
             {

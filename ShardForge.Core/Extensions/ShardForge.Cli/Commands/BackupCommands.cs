@@ -37,12 +37,16 @@ internal static class BackupCommands
             HelpName = "name",
         };
         Option<string?> into = new("--into") { Description = "The name that the database has in the cluster.", HelpName = "name" };
+        Option<bool> accept = new("--accept-differences")
+        {
+            Description = "Restore although something has to be left out. Without it, the command names that and changes nothing.",
+        };
         ToolCommand restore = new("restore", "Restores a backup chain into an empty cluster or key range.",
             "shardforge restore /mnt/backup --chain nightly --data /var/lib/orders",
             "shardforge restore /mnt/backup --chain nightly --tables orders order_lines --data /var/lib/orders",
             "shardforge restore /mnt/backup --chain nightly --at 2026-05-04T10:00:00Z --prefix order/ --data /var/lib/orders")
         {
-            store, chain, at, prefix, tables, database, into,
+            store, chain, at, prefix, tables, database, into, accept,
         };
         return host.RunOnNode(restore, async (session, admin, token) =>
         {
@@ -59,6 +63,7 @@ internal static class BackupCommands
                 Tables = session.Get(tables) ?? [],
                 Database = session.Get(database),
                 TargetDatabase = session.Get(into),
+                AcceptDifferences = session.Get(accept),
                 Range = session.Get(prefix) is { } start ? KeyRange.Prefix(KeyText.Parse(start)) : KeyRange.All,
                 Encryption = FindEncryption(),
             };
@@ -130,11 +135,12 @@ internal static class BackupCommands
             Description = "The rate limit in MiB per second (default 64), or 0 for none.",
             CustomParser = ArgumentParsers.As<long?>(static text => ParseRate(text)),
         };
+        Option<bool> unencrypted = UnencryptedOption();
         ToolCommand create = new("create", $"Makes a backup. With the variable {PassphraseVariable} it is encrypted.",
             "shardforge backup create /mnt/backup --chain nightly --data /var/lib/orders",
             "shardforge backup create s3://backups/orders --chain nightly --data /var/lib/orders")
         {
-            store, chain, full, rate,
+            store, chain, full, rate, unencrypted,
         };
         return host.RunOnNode(create, async (session, admin, token) =>
         {
@@ -143,6 +149,7 @@ internal static class BackupCommands
             {
                 Chain = session.Get(chain)!,
                 Full = session.Get(full),
+                Unencrypted = session.Get(unencrypted),
                 Encryption = FindEncryption(),
                 Progress = progress,
             };
@@ -205,11 +212,11 @@ internal static class BackupCommands
     private static async Task WriteListAsync(Session session, List<Backup> backups)
     {
         await session.Output.WriteListAsync(
-            backups, CliJson.Default.IReadOnlyListBackup, ["chain", "name", "kind", "as of", "keys", "bytes"],
+            backups, CliJson.Default.IReadOnlyListBackup, ["chain", "name", "kind", "as of", "keys", "bytes", "encrypted"],
             backup =>
             [
                 backup.Chain, backup.Name, backup.IsFull ? "full" : "increment", Cell.Of(backup.At), Cell.Of(backup.Keys),
-                session.Output.Size(backup.Bytes),
+                session.Output.Size(backup.Bytes), backup.IsEncrypted == true ? "yes" : "no",
             ]);
         foreach (Backup backup in backups.Where(static backup => backup.Problem is not null))
             await session.TellAsync($"{backup.Chain}/{backup.Name} does not restore. {backup.Problem}");
@@ -314,8 +321,15 @@ internal static class BackupCommands
     public static Option<string> ChainOption() =>
         new("--chain") { Description = "The name of the backup chain, e.g. nightly.", Required = true };
 
+    public static Option<bool> UnencryptedOption() =>
+        new("--unencrypted") { Description = "Write plain text although the node's data is encrypted." };
+
     // The passphrase is not an option, because arguments appear in the shell history and the process list.
-    public static BackupEncryption? FindEncryption() =>
-        Environment.GetEnvironmentVariable(PassphraseVariable) is { Length: > 0 } passphrase ? BackupEncryption.FromPassphrase(passphrase)
-            : null;
+    public static BackupEncryption? FindEncryption() => Environment.GetEnvironmentVariable(PassphraseVariable) switch
+    {
+        null => null,
+        "" => throw new UsageException($"The variable {PassphraseVariable} is set, and is empty. Nothing was done. Give it the "
+            + "passphrase, or unset it for backups that are not encrypted."),
+        string passphrase => BackupEncryption.FromPassphrase(passphrase),
+    };
 }

@@ -1,5 +1,6 @@
 using System.CommandLine;
 using ShardForge.Admin;
+using ShardForge.Cli.Sql;
 using ShardForge.Storage;
 
 namespace ShardForge.Cli.Commands;
@@ -34,14 +35,18 @@ internal static class DirectoryCommands
     public static Command Repair(ToolHost host)
     {
         Argument<string> target = new("target") { Description = "A new directory, or an empty one." };
-        ToolCommand command = new("repair", "Copies the intact data of a stopped node into a new directory.",
+        Option<bool> withoutManifest = new("--without-manifest")
+        {
+            Description = "Go on if a replica has lost its manifest, although deleted data may come back.",
+        };
+        ToolCommand command = new("repair", "Copies the intact data of a stopped node into a new directory, and rebuilds its indexes.",
             "shardforge repair /var/lib/orders-repaired --data /var/lib/orders")
         {
-            target,
+            target, withoutManifest,
         };
         return host.RunOn(command, async (session, source, token) =>
         {
-            DataRepair repair = await source.Directory.RepairAsync(session.Get(target), token);
+            DataRepair repair = await source.Directory.RepairAsync(session.Get(target), session.Get(withoutManifest), token);
             if (session.Output.IsJson)
                 await session.Output.WriteJsonAsync(repair, CliJson.Default.DataRepair);
             else
@@ -49,8 +54,33 @@ internal static class DirectoryCommands
             await session.TellAsync($"{repair.ReplicasCopied:N0} replicas were whole.");
             if (repair.ReplicasRepaired > 0)
                 await session.TellAsync($"Of {repair.ReplicasRepaired:N0} others, {repair.EntriesSaved:N0} entries were saved.");
-            return repair.Damage.Count == 0 ? ExitCode.Done : ExitCode.Difference;
+            if (repair.Damage.Count == 0)
+                return ExitCode.Done;
+            await CheckCopyAsync(session, Path.GetFullPath(session.Get(target)), token);
+            return ExitCode.Difference;
         });
+    }
+
+    // The node itself rebuilds the indexes before it is ready, so this only has to start it, and to tell what is left.
+    private static async Task CheckCopyAsync(Session session, string directory, CancellationToken cancellationToken)
+    {
+        StoppedNodeOverview node;
+        await using (StoppedNode copy = await session.OpenStoppedAsync(directory, cancellationToken))
+            node = await copy.InspectAsync(cancellationToken);
+        if (node.Nodes.Count != 1 || session.ColdStore is not null)
+        {
+            await session.TellAsync($"At its first start, the node rebuilds the indexes that disagree. Then run 'shardforge check'.");
+            return;
+        }
+
+        await using ShardForgeCluster opened = await ShardForgeCluster.OpenAsync(
+            SqlTarget.ConfigOf(session, node) with { DataDirectory = directory }, cancellationToken);
+        ConsistencyReport found = await opened.Admin.CheckAsync(cancellationToken);
+        foreach (ConsistencyProblem problem in found.Problems)
+            await session.TellAsync($"{Cell.Text($"{problem.Table}, {problem.Name}: {problem.Description}")} ({problem.Count:N0} times).");
+        string result = found.IsConsistent ? "Indexes that disagreed with their tables were rebuilt, and all constraints hold."
+            : "Correct or delete those rows. 'shardforge check' names them.";
+        await session.TellAsync($"{result}");
     }
 
     public static Command Inspect(ToolHost host)

@@ -87,15 +87,15 @@ internal static class PurgeCommand
 
         foreach (string line in status.Obstacles.Prepend(Summarize(session, status)))
             await session.TellAsync($"{Cell.Text(line)}");
+        foreach (string view in status.MaterializedViews)
+            await session.TellAsync($"The materialized view {Cell.Text(view)} keeps the rows of its last refresh, also deleted ones.");
         return waits && status.State == PurgeState.Cancelled ? ExitCode.Difference : ExitCode.Done;
     }
 
     private static string Summarize(Session session, PurgeStatus status) => status.State switch
     {
         PurgeState.None => "No purge has been started.",
-        PurgeState.Done => "The purge is done: no node has a file with data from before its start.\n"
-            + "A table that stays can still have deleted values in its statistics, its vector indexes and its dropped columns. "
-            + "See \"Erasing a tenant\" in the manual.",
+        PurgeState.Done => "The purge is done: no node has a file with data from before its start.",
         PurgeState.Cancelled => "The purge was cancelled, and files from before its start may be left.",
         _ => $"{Cell.Of(status.Nodes.Sum(static node => node.ReplicasDone))} of {Cell.Of(status.Nodes.Sum(static node => node.Replicas))} "
             + $"replicas and {Cell.Of(status.Nodes.Count(static node => node.IsDone))} of {Cell.Of(status.Nodes.Count)} nodes are done, "

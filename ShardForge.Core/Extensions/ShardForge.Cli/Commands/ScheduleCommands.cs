@@ -50,9 +50,11 @@ internal static class ScheduleCommands
             : $"The next backup is due at {Cell.Of(overview.NextDue) ?? "an unknown time"}.";
         string archive = overview.IsArchiving ? "on" : "off";
         await session.TellAsync($"Chain {overview.Chain} in store {overview.Store}, with the archive {archive}. {next}");
-        await session.Output.WriteRowsAsync(["name", "kind", "as of", "keys", "bytes"], overview.Backups.Select(backup => (string?[])
+        string[] columns = ["name", "kind", "as of", "keys", "bytes", "encrypted"];
+        await session.Output.WriteRowsAsync(columns, overview.Backups.Select(backup => (string?[])
         [
             backup.Name, backup.IsFull ? "full" : "increment", Cell.Of(backup.At), Cell.Of(backup.Keys), session.Output.Size(backup.Bytes),
+            backup.IsEncrypted ? "yes" : "no",
         ]));
         foreach (RestorableRange range in overview.Restorable.Where(static range => range.Until > range.From))
             await session.TellAsync($"Any time from {Cell.Of(range.From)} to {Cell.Of(range.Until)} can be restored.");

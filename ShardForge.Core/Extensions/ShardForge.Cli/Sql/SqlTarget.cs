@@ -25,21 +25,24 @@ internal sealed class SqlTarget : IAsyncDisposable
                 _ = target.Node;        // Throws, because one node of several cannot run alone.
         }
 
-        ShardForgeCluster opened = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
-        {
-            ClusterName = node.Cluster,
-            NodeId = node.Node,
-            DataDirectory = session.DataDirectory,
-            StorageEngine = node.Engine == StorageEngines.InMemory().Name ? StorageEngines.InMemory() : StorageEngines.Parse(node.Engine),
-            LogDirectory = node.LogDirectory,
-            ShardDirectories = node.ShardDirectories,
-            LocalAdministration = false,
-            Encryption = node.IsEncrypted ? Session.FindEncryption() : null,
-            ColdStorage = session.ColdStore is { } store ? new ColdStorageOptions { Store = store, After = TimeSpan.MaxValue } : null,
-        }, cancellationToken);
+        ShardForgeCluster opened = await ShardForgeCluster.OpenAsync(ConfigOf(session, node), cancellationToken);
         await session.TellAsync($"The node is not running: its database is opened for this call.");
         return new SqlTarget(opened.Admin, opened);
     }
+
+    /// <summary>Returns the settings with which this process opens a stopped single node.</summary>
+    public static ShardForgeConfig ConfigOf(Session session, StoppedNodeOverview node) => new()
+    {
+        ClusterName = node.Cluster,
+        NodeId = node.Node,
+        DataDirectory = session.DataDirectory,
+        StorageEngine = node.Engine == StorageEngines.InMemory().Name ? StorageEngines.InMemory() : StorageEngines.Parse(node.Engine),
+        LogDirectory = node.LogDirectory,
+        ShardDirectories = node.ShardDirectories,
+        LocalAdministration = false,
+        Encryption = node.IsEncrypted ? Session.FindEncryption() : null,
+        ColdStorage = session.ColdStore is { } store ? new ColdStorageOptions { Store = store, After = TimeSpan.MaxValue } : null,
+    };
 
     public ValueTask DisposeAsync() => _owned.DisposeAsync();
 }

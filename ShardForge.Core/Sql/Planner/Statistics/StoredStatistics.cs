@@ -32,6 +32,14 @@ internal static class StoredStatistics
         return NamespaceKey.Create(KeyNamespace.Tables, key.WrittenSpan, slot);
     }
 
+    /// <summary>The keys of all statistics of a table, including those of its dropped columns and indexes.</summary>
+    public static PlacedRange RangeOf(Table table)
+    {
+        byte[] prefix = PrefixOf(table).WrittenSpan.ToArray();
+        Slot slot = table.Home.Place(Slot.OfPartitionKey(prefix));
+        return new(NamespaceKey.Prefix(KeyNamespace.Tables, prefix), new SlotRange(slot.Value, slot.Value));
+    }
+
     private static ArrayBufferWriter<byte> PrefixOf(Table table)
     {
         ArrayBufferWriter<byte> prefix = new(32);
@@ -58,14 +66,12 @@ internal static class StoredStatistics
     /// <summary>Reads a table's statistics, or returns null if the table has never been analyzed.</summary>
     public static async Task<TableStatistics?> ReadAsync(Table table, TableSampler.Scanner scan, CancellationToken cancellationToken)
     {
-        byte[] prefix = PrefixOf(table).WrittenSpan.ToArray();
-        Slot slot = table.Home.Place(Slot.OfPartitionKey(prefix));
-        PlacedRange range = new(NamespaceKey.Prefix(KeyNamespace.Tables, prefix), new SlotRange(slot.Value, slot.Value));
+        int prefixBytes = PrefixOf(table).WrittenCount;
         Dictionary<int, ColumnStatistics> columns = [];
         TableStatistics? statistics = null;
-        await foreach ((byte[] key, byte[] value) in scan(range, new ScanOptions(), cancellationToken).ConfigureAwait(false))
+        await foreach ((byte[] key, byte[] value) in scan(RangeOf(table), new ScanOptions(), cancellationToken).ConfigureAwait(false))
         {
-            ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(key)[prefix.Length..];
+            ReadOnlySpan<byte> rest = NamespaceKey.BytesOf(key)[prefixBytes..];
             long id = KeyEncoding.ReadInteger(ref rest);
             if (id == WholeTable)
                 statistics = ReadTable(Decode(s_tableFields, value), columns);

@@ -3,6 +3,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Notifications;
 
@@ -36,6 +37,21 @@ internal static class NotificationRows
                 SqlValue.From(each.Payload), store.Database.IsDefault ? SqlValue.Null : SqlValue.From((long)store.Database.Number),
             ];
             store.Transaction.Put(s_table.Storage.KeyOf(row), s_table.Storage.ValueOf(row, transaction: 0), LifeMilliseconds);
+        }
+    }
+
+    /// <summary>Deletes the rows before they expire, for a purge. A listener that lags still gets them from the change feed.</summary>
+    public static async Task DeleteAllAsync(StoreClient client, CancellationToken cancellationToken)
+    {
+        const int RowsAtOnce = 256;
+        await foreach (byte[][] keys in client.ScanAsync(Range, new ScanOptions(), cancellationToken).Select(static row => row.Key)
+            .Chunk(RowsAtOnce).WithCancellation(cancellationToken).ConfigureAwait(false))
+        {
+            await client.RunSystemTransactionAsync((transaction, _) =>
+            {
+                Array.ForEach(keys, key => transaction.Put(key, null));
+                return Task.FromResult(true);
+            }, SystemTransactions.ForDrops, cancellationToken).ConfigureAwait(false);
         }
     }
 

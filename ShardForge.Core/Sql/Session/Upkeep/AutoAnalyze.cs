@@ -66,6 +66,42 @@ internal sealed class AutoAnalyze(SqlEngine engine, PeerBroadcast peers)
         }
     }
 
+    /// <summary>Replaces all stored statistics of a table with those of its present rows, of which there may be none.</summary>
+    /// <remarks>The caller holds the lock of ANALYZE. The new time makes a running background analysis discard its sample.</remarks>
+    public async Task ReplaceAsync(Table table)
+    {
+        CancellationToken stopping = _context.Stopping;
+        if (!IsAnalyzed(table) && await StoredStatistics.ReadAsync(table, engine.Client.ScanAsync, stopping).ConfigureAwait(false) is null)
+            return;
+        TableStatistics found;
+        try
+        {
+            found = await SampleAsync(table).ConfigureAwait(false);
+        }
+        catch (SqlException) when (!stopping.IsCancellationRequested)
+        {
+            // An index expression fails for some row. The old samples have to go all the same.
+            found = TableStatistics.Unknown;
+        }
+
+        long now = Timestamps.ToMicroseconds(_context.TimeProvider.GetUtcNow());
+        await engine.Client.RunSystemTransactionAsync(
+            async (transaction, cancellation) =>
+            {
+                TransactionStore store = new(transaction, engine.Client);
+                TableStatistics? before = await StoredStatistics.ReadAsync(table, store.ScanAsync, cancellation).ConfigureAwait(false);
+                foreach ((byte[] old, _) in await store.ScanAsync(StoredStatistics.RangeOf(table), new ScanOptions(), cancellation)
+                    .ToListAsync(cancellation).ConfigureAwait(false))
+                    store.Put(old, null);
+                TableStatistics next = found with { AnalyzedAt = Math.Max(now, (before?.AnalyzedAt ?? 0) + 1) };
+                foreach ((byte[] at, byte[] value) in StoredStatistics.Encode(table, next, table.Columns))
+                    store.Put(at, value);
+                return true;
+            },
+            SystemTransactions.ForDrops, stopping).ConfigureAwait(false);
+        engine.Statistics.Expire(table.StorageId);
+    }
+
     private async Task AnalyzeDueAsync(long round)
     {
         List<KeyValuePair<UsageKey, long>> changed = _changes.Find(ChangesMin);

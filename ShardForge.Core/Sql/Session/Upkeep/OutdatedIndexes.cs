@@ -83,7 +83,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         }
     }
 
-    private static string NameOf(Table table, string relation) => $"{Identifiers.Quote(table.Schema)}.{Identifiers.Quote(relation)}";
+    private static string NameOf(Table table, string relation) => UpkeepStatements.NameOf(table, relation);
 
     public static async ValueTask<CatalogImage> ReadCatalogAsync(SqlEngine engine)
     {
@@ -113,12 +113,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
             return;
         try
         {
-            using SqlSession session = new(engine.For(database));
-            foreach (string[] setting in (index.Settings ?? []).Select(static each => each.Split('=', 2)))
-                session.Settings.Set(setting[0], [setting[1]], isLocal: false);
-            using ScriptRun script = session.Start($"REINDEX INDEX CONCURRENTLY {name}",
-                [], parameterNames: null, isFirstOfBatch: true, isLastOfBatch: true, _context.Stopping);
-            await script.NextAsync().ConfigureAwait(false);
+            await UpkeepStatements.ReindexAsync(engine, table, index).ConfigureAwait(false);
             LogRebuilt(logger, name);
         }
         catch (SqlException error) when (!_context.Stopping.IsCancellationRequested)
