@@ -37,8 +37,7 @@ public sealed class OtherClusterTests
     }
 
     [Test]
-    public async Task R162_A_copy_that_is_not_growing_takes_no_writes_before_the_named_nodes_have_started(
-        [Values(Setting.Join, Setting.Unlisted)] Setting setting)
+    public async Task R162_A_copy_that_ran_alone_takes_no_writes_before_the_named_nodes_have_started([Values] Setting setting)
     {
         await using ServiceCopies copies = new();
         await RunAloneAsync(copies, 4);
@@ -60,9 +59,10 @@ public sealed class OtherClusterTests
         await copies.StartAsync(copies.Listing(1, 2, 3), 1, 2, 3);
         await copies.StopAsync(1, 2, 3);
 
-        await copies.StartAsync(four, 4);
+        await copies.OpenAsync(four, 4);
         await copies.StartAsync(four, 1, 2, 3);
-        await copies[4].UntilProblemAsync(HealthProblemKinds.NotMember);
+        await Assert.ThatAsync(() => copies[4].WaitUntilReadyAsync().WaitAsync(HealthWaits.Patience),
+            Throws.TypeOf<ConfigurationException>());
         await copies[1].UntilProblemAsync(HealthProblemKinds.OtherCluster);
         await copies[1].PutAsync("k", "cluster");
     }
@@ -76,9 +76,10 @@ public sealed class OtherClusterTests
         await copies.StartAsync(copies.OnVolume("own", three), 1, 2, 3);
         await copies.StopAsync(1, 2, 3);
 
-        await copies.StartAsync(three, 3);
+        await copies.OpenAsync(three, 3);
         await copies.OpenAsync(copies.OnVolume("own", three), 1);
-        await copies[3].UntilProblemAsync(HealthProblemKinds.NotMember);
+        await Assert.ThatAsync(() => copies[3].WaitUntilReadyAsync().WaitAsync(HealthWaits.Patience),
+            Throws.TypeOf<ConfigurationException>());
         Assert.That(await copies.IsAliveAsync(1));
     }
 
@@ -96,6 +97,20 @@ public sealed class OtherClusterTests
         await copies[2].UntilProblemAsync(HealthProblemKinds.OtherCluster, static problem => problem.Node == "n2");
         await copies[2].UntilProblemAsync(HealthProblemKinds.OtherCluster, static problem => problem.Node == "n3");
         await copies[2].PutAsync("k", "v");
+    }
+
+    [Test]
+    public async Task R162_A_single_node_grows_once_a_majority_of_its_list_has_answered()
+    {
+        await using ServiceCopies copies = new();
+        await RunAloneAsync(copies, 1);
+        Func<int, ShardForgeConfig> five = copies.Listing(1, 2, 3, 4, 5);
+        await copies.OpenAsync(five, 2);
+        ShardForgeCluster first = await copies.OpenAsync(copy => five(copy) with { OperationTimeout = TimeSpan.FromSeconds(2) }, 1);
+        await Assert.ThatAsync(async () => await first.PutAsync("k", "early"), Throws.InstanceOf<ShardForgeException>());
+
+        await copies.StartAsync(five, 3);
+        Assert.That(await copies[3].GetStringAsync("k"), Is.EqualTo("alone"));
     }
 
     [Test]

@@ -96,8 +96,11 @@ public sealed class StorageNodesTests
         await copies.StartAsync(copies.Alone, 1, 2);
         await copies[1].PutAsync("k", "1");
         await copies[2].PutAsync("k", "2");
-        await copies.DeployAsync(copies.Listing(1, 2, 3), 1);
-        await Assert.ThatAsync(() => copies.DeployAsync(copies.Listing(1, 2, 3), 2), Throws.TypeOf<ConfigurationException>());
+        await copies.StopAsync(1, 2);
+        await copies.OpenAsync(copies.Listing(1, 2, 3), 1);
+        await copies.OpenAsync(copies.Listing(1, 2, 3), 2);
+        foreach (int copy in new[] { 1, 2 })
+            await copies[copy].UntilProblemAsync(HealthProblemKinds.OtherCluster);
 
         ShardForgeCluster empty = await copies.OpenAsync(copies.Listing(1, 2, 3), 3);
         await empty.UntilProblemAsync(HealthProblemKinds.NotMember, static problem => problem.Text.Contains("different clusters"));
@@ -105,12 +108,11 @@ public sealed class StorageNodesTests
         await Assert.ThatAsync(connection.OpenAsync, Throws.TypeOf<PostgresException>().With.Message.Match("55000.*different clusters"));
         await Assert.ThatAsync(() => empty.Sql.CreateCommand("create table t (n int)").ExecuteNonQueryAsync(),
             Throws.Exception.With.Message.Contains("different clusters"));
-        foreach (int copy in new[] { 1, 2 })
-            await copies[copy].UntilProblemAsync(HealthProblemKinds.OtherCluster);
 
-        // The node that started later has given up, and keeps its data.
+        // Both keep their data.
+        await copies.StopAsync(3);
+        await copies.DeployAsync(copies.Alone, 1, 2);
         Assert.That((await copies[1].GetStringAsync("k"), copies[1].GetStatus().Nodes.Count), Is.EqualTo(("1", 1)));
-        await copies.DeployAsync(copies.Alone, 2);
         Assert.That(await copies[2].GetStringAsync("k"), Is.EqualTo("2"));
     }
 }

@@ -153,7 +153,7 @@ internal static class Mistakes
         await UseAsync("alone on another volume", foreign, alone);
         await UntilKeyIsStoredAsync(nemesis, machine, writes: true);
 
-        // A single node that is in its own list serves for as long as the others are silent, because it may be growing.
+        // A single node that is in its own list serves beside an empty member if the others are silent, as if it were growing.
         await nemesis.QuietlyAsync(async () =>
         {
             await nemesis.World.UntilReadyAsync(nemesis.World.Members);

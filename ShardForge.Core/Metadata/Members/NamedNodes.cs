@@ -18,14 +18,27 @@ internal sealed record NamedNodes(string Setting, IReadOnlyList<EndPoint> Others
 
     /// <summary>Whether the node must hear from a named node before it serves, because nothing links its directory to them.</summary>
     /// <remarks>
-    /// A single node that names itself may be growing, and serves before the others have started. <c>Join</c> is often out of date, or
-    /// has another name for a member's address, so it counts only for a directory that has always been alone.
+    /// A single node that names itself may be growing, so that no member can confirm it; see <see cref="LacksMajority"/>.
     /// </remarks>
     /// <param name="state">The directory's newest cluster state.</param>
     /// <param name="record">Its formation record, which may have a member's earlier address.</param>
     public bool NeedsConfirmation(ClusterState state, ClusterState record) =>
-        Others.Count > 0 && (state.HasSeveralNodes || !NamesItself)
-        && (Setting == Join ? state.Nodes.Count == 1 : !Others.Any(address => state.Knows(address) || record.Knows(address)));
+        AreStrangers(state, record) && (state.HasSeveralNodes || !NamesItself);
+
+    /// <summary>
+    /// Whether a single node that names itself must wait, because the silent nodes of its list could be the majority of another cluster.
+    /// It may grow once a majority, with itself, has answered as empty or as its own cluster.
+    /// </summary>
+    public bool LacksMajority(ClusterSurvey survey, ClusterState state, ClusterState record)
+    {
+        int agreeing = 1 + survey.Answers.Select(static answer => answer.View).OfType<FormationView>()
+            .Where(view => view.Record is null || view.Record.ClusterId == state.ClusterId)
+            .DistinctBy(static view => view.InstanceId).Count();
+
+        // Join may have another name for the node's own address.
+        int named = Others.Count + (survey.ReachedItself ? 0 : 1);
+        return NamesItself && !state.HasSeveralNodes && AreStrangers(state, record) && agreeing <= named / 2;
+    }
 
     /// <summary>Finds another cluster to which the settings lead at least as well as to the node's own, or returns null.</summary>
     /// <remarks>
@@ -52,6 +65,10 @@ internal sealed record NamedNodes(string Setting, IReadOnlyList<EndPoint> Others
             CountNamed(cluster.State, cluster.Addresses) + (ownAddress is not null && cluster.State?.Knows(ownAddress) == true ? 1 : 0),
             cluster.State?.HasSeveralNodes == true);
     }
+
+    // Join is often out of date, or has another name for a member's address, so it counts only for a directory that has always been alone.
+    private bool AreStrangers(ClusterState state, ClusterState record) => Others.Count > 0
+        && (Setting == Join ? state.Nodes.Count == 1 : !Others.Any(address => state.Knows(address) || record.Knows(address)));
 
     private int CountNamed(ClusterState? state, IReadOnlyList<EndPoint> answered) =>
         Others.Count(address => answered.Contains(address) || state?.Knows(address) == true);

@@ -97,6 +97,8 @@ internal sealed class ClusterCheck(NodeCore core, NamedNodes named)
             _named = _named with { NamesItself = true };
         bool isConfirmed = !_named.NeedsConfirmation(state, record) || state.Nodes.Any(node => survey.IsUp(state, node.NodeId));
         ServingFinding finding = Judge(survey, state, linked: [], isConfirmed);
+        if (finding == ServingFinding.Confirmed && _named.LacksMajority(survey, state, record))
+            finding = ServingFinding.None;
         _wait = finding == ServingFinding.None ? DescribeWait(state) : null;
         return (finding, survey);
     }
