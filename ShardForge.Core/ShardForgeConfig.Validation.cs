@@ -187,7 +187,6 @@ public sealed partial record ShardForgeConfig
         RequireLimit(Limits.PeerRequestsMax >= 1, nameof(Limits.PeerRequestsMax), Limits.PeerRequestsMax, "1 and up");
         RequireLimit(Limits.PeerQueueBytesMax >= 1024 * 1024, nameof(Limits.PeerQueueBytesMax), Limits.PeerQueueBytesMax, "1 MiB and up");
         RequireLimit(Limits.StatementBytesMax >= 1024 * 1024, nameof(Limits.StatementBytesMax), Limits.StatementBytesMax, "1 MiB and up");
-        RequireLimit(Limits.RangeCacheBytesMax >= 0, nameof(Limits.RangeCacheBytesMax), Limits.RangeCacheBytesMax, "0 and up");
         RequireLimit(Limits.AllStatementsBytesMax >= 1024 * 1024, nameof(Limits.AllStatementsBytesMax), Limits.AllStatementsBytesMax,
             "1 MiB and up");
         Require(StorageResources.BlockCacheBytes >= 0, nameof(StorageResources),

@@ -137,7 +137,6 @@ public sealed class ClusterSecretTests
 
     [TestCase("AdditionalClusterSecrets=a, b; c", "a, b; c")]
     [TestCase("AdditionalClusterSecrets:0=a, b|AdditionalClusterSecrets:1=c", "a, b|c")]
-    [TestCase("AdditionalClusterSecrets=", "")]
     public void Additional_secrets_are_one_text_or_an_array(string settings, string expected)
     {
         ShardForgeConfig config = new ConfigurationBuilder()

@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Configuration;
 using ShardForge.Admin;
+using ShardForge.Hosting;
 using ShardForge.Node;
 using ShardForge.Sql;
 using ShardForge.Storage;
@@ -57,16 +58,17 @@ public sealed class MemoryBudgetTests
     }
 
     [Test]
-    public async Task A_limit_that_is_set_comes_out_of_the_budget_also_through_the_configuration_binder()
+    public async Task A_limit_that_is_set_comes_out_of_the_budget()
     {
         ShardForgeConfig config = new ConfigurationBuilder().AddInMemoryCollection(new Dictionary<string, string?>
         {
             ["ShardCount"] = "1",
+            ["Durable"] = "false",
             ["OperationTimeout"] = "00:02:00",
             ["MemoryBytes"] = "209715200",
             ["StorageResources:BlockCacheBytes"] = "125829120",
             ["Limits:KeyBytesMax"] = "1000",
-        }).Build().Get<ShardForgeConfig>()!;
+        }.Select(static each => KeyValuePair.Create($"ShardForge:{each.Key}", each.Value))).Build().GetShardForgeConfig();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config);
         NodeStatistics read = await ReadAsync(node);
         Assert.That(LimitsOf(read, Cache, Buffers), Is.EqualTo(new long?[] { 120 * MiB, 20 * MiB }));

@@ -28,7 +28,7 @@ public sealed class ConfigurationTests
           "PartitionRule": "UpTo(/)", "HistoryWindow": "01:00:00", "OperationTimeout": "00:00:02", "StorageEngine": "Sqlite",
           "Limits": { "KeyBytesMax": 100, "ValueBytesMax": 101, "TransactionBytesMax": 102, "ScanPageBytesMax": 103, "FeedBufferBytesMax": 104, "ProposalBytesMax": 105,
                       "ShardLocksMax": 106, "TransactionLocksMax": 107, "PeerRequestsMax": 108, "PeerQueueBytesMax": 109,
-                      "StatementBytesMax": 110, "AllStatementsBytesMax": 111, "RangeCacheBytesMax": 112 },
+                      "StatementBytesMax": 110, "AllStatementsBytesMax": 111 },
           "StorageResources": { "BlockCacheBytes": 1, "WriteBufferBytes": 2, "BackgroundJobs": 3, "CompactionBytesPerSecond": 4 },
           "PeerTls": { "CertificateFile": "a.pem", "KeyFile": "a.key", "TrustedRootsFile": "roots.pem", "Revocation": "Offline" }
         }
@@ -93,7 +93,6 @@ public sealed class ConfigurationTests
                 PeerQueueBytesMax = 109,
                 StatementBytesMax = 110,
                 AllStatementsBytesMax = 111,
-                RangeCacheBytesMax = 112,
             }));
             Assert.That(read.StorageResources,
                 Is.EqualTo(new StorageResourceOptions
@@ -156,6 +155,66 @@ public sealed class ConfigurationTests
             Assert.Throws<ConfigurationException>(() => new ServiceCollection().AddShardForge(Json(json)))!.Message,
             Does.Contain(message).And.Contain("Nothing was opened or changed."));
 
+    [TestCase("ClusterSecret")]
+    [TestCase("AdditionalClusterSecrets")]
+    [TestCase("AdditionalClusterSecrets:0")]
+    [TestCase("Encryption:Passphrase")]
+    [TestCase("Encryption:EarlierPassphrases")]
+    [TestCase("Encryption:EarlierPassphrases:0")]
+    [TestCase("BackupStores:nas:Passphrase")]
+    [TestCase("Postgres:AdministratorPassword")]
+    public void An_empty_secret_is_refused(string setting) => Assert.That(
+        () => new ConfigurationBuilder().AddCommandLine([$"--ShardForge:{setting}="]).Build().GetShardForgeConfig(),
+        Throws.InstanceOf<ConfigurationException>().With.Message.StartsWith($"ShardForge:{setting} is empty"));
+
+    [Test]
+    public void An_empty_array_has_no_secrets() =>
+        Assert.That(Json("""{ "AdditionalClusterSecrets": [] }""").GetShardForgeConfig().AdditionalClusterSecrets, Is.Empty);
+
+    [TestCase("StorageNodes", """["p0:1", "p1:1"]""", "\"s0:1\"", "as one value in one source")]
+    [TestCase("StorageNodes", "\"p0:1\"", """["s0:1"]""", "as one value in one source")]
+    [TestCase("StorageNodes", """["p0:1"]""", "null", "as one value in one source")]
+    [TestCase("StorageNodes", """["p0:1"]""", "[]", "as one value in one source")]
+    [TestCase("StorageNodes", """["p0:1", "p1:1"]""", """["s0:1"]""", "more in an earlier one")]
+    [TestCase("Join", """["p0:1"]""", "\"s0:1\"", "as one value in one source")]
+    [TestCase("Members", """{ "p": "p0:1" }""", "\"s=s0:1\"", "as one value in one source")]
+    [TestCase("AdditionalClusterSecrets", """["old"]""", "\"older\"", "as one value in one source")]
+    public void A_list_that_a_later_source_cannot_replace_is_refused(string setting, string first, string second, string why) =>
+        Assert.That(() => InLayers(setting, first, second),
+            Throws.InstanceOf<ConfigurationException>().With.Message.Contain(setting).And.Message.Contain(why));
+
+    [TestCase("""["s0:1", "s1:1"]""", "s0:1,s1:1")]
+    [TestCase("""{ "1": "s1:1" }""", "p0:1,s1:1")]
+    public void A_later_source_replaces_a_whole_array_or_one_entry(string second, string expected) =>
+        Assert.That(InLayers("StorageNodes", """["p0:1", "p1:1"]""", second).StorageNodes, Is.EqualTo(expected));
+
+    [TestCase("Encryption:Passphrase")]
+    [TestCase("PeerTls:CertificateFile")]
+    [TestCase("Postgres:RequireTls")]
+    [TestCase("BackupStores:nas:Folder")]
+    [TestCase("StorageNodes")]
+    [TestCase("SHARDFORGE_STORAGENODES")]
+    [TestCase("ShardForge_Encryption:Passphrase")]
+    [TestCase("Logging:ShardForge:Encryption:Passphrase")]
+    public void A_setting_outside_the_section_is_refused(string key) => Assert.That(
+        () => Beside(key), Throws.InstanceOf<ConfigurationException>().With.Message.Contain("wrong place"));
+
+    [TestCase("Encryption:Key")]
+    [TestCase("Postgres:Host")]
+    [TestCase("DataDirectory")]
+    [TestCase("SHARDFORGE_POSTGRES")]
+    [TestCase("Logging:LogLevel:ShardForge")]
+    public void The_applications_own_settings_are_left_alone(string key) => Assert.That(() => Beside(key), Throws.Nothing);
+
+    private static ShardForgeConfig Beside(string key) => new ConfigurationBuilder()
+        .AddCommandLine(["--ShardForge:Postgres:TrustLocal=true", $"--{key}=true"]).Build().GetShardForgeConfig();
+
+    private static ShardForgeConfig InLayers(string setting, params string[] values) => values.Aggregate(
+        (IConfigurationBuilder)new ConfigurationBuilder(),
+        (sources, value) => sources.AddJsonStream(
+            new MemoryStream(Encoding.UTF8.GetBytes($$"""{ "ShardForge": { "{{setting}}": {{value}} } }"""))))
+        .Build().GetShardForgeConfig();
+
     [Test]
     public void A_listener_that_is_null_is_not_opened()
     {
@@ -186,7 +245,7 @@ public sealed class ConfigurationTests
     public async Task A_host_takes_the_whole_configuration()
     {
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
-        builder.Configuration.AddCommandLine(["--ShardForge:NodeId=n7", "--ShardForge:ShardCount=1"]);
+        builder.Configuration.AddCommandLine(["--ShardForge:NodeId=n7", "--ShardForge:ShardCount=1", "--ShardForge:Durable=false"]);
         builder.Services.AddShardForge(builder.Configuration);
         using IHost host = builder.Build();
         await host.StartAsync();
@@ -198,7 +257,8 @@ public sealed class ConfigurationTests
     public void A_test_host_can_change_settings_as_arguments_and_after_the_registration()
     {
         HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
-        builder.Configuration.AddCommandLine(["--ShardForge=", "--ShardForge:NodeId=early", "--ShardForge:ShardCount=1"]);
+        builder.Configuration.AddCommandLine(
+            ["--ShardForge=", "--ShardForge:NodeId=early", "--ShardForge:ShardCount=1", "--ShardForge:Durable=false"]);
         builder.Services.AddShardForge(builder.Configuration);
         builder.Configuration.AddInMemoryCollection([new("ShardForge:NodeId", "late")]);
         using IHost host = builder.Build();

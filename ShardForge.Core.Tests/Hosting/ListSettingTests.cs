@@ -39,6 +39,9 @@ public sealed class ListSettingTests
     [TestCase("{0}/disk{{1..2}}", "pattern")]
     [TestCase("{0}/disk*", "pattern")]
     [TestCase(",{0}/b", "blank entry")]
+    [TestCase(";{0}/b", "blank entry")]
+    [TestCase("{0}/disk a", "spaces do not separate")]
+    [TestCase("{0}/a,b", "only some are full paths")]
     public async Task A_misread_list_of_disks_is_refused_and_creates_none(string form, string cause)
     {
         using TempFolder folder = new();
@@ -47,6 +50,29 @@ public sealed class ListSettingTests
         await Assert.ThatAsync(() => ShardForgeCluster.OpenAsync(config),
             Throws.InstanceOf<ConfigurationException>().With.Message.Contain("ShardDirectories").And.Message.Contain(cause));
         Assert.That(Directory.GetDirectories(folder).Select(Path.GetFileName), Is.SubsetOf((string[])["data"]));
+    }
+
+    [Test]
+    public async Task A_path_that_only_a_shell_understands_is_refused_and_creates_nothing(
+        [Values("DataDirectory", "LogDirectory", "ShardDirectories")] string setting, [Values("~", "$", "%")] string sign,
+        [Values] bool isShared)
+    {
+        using TempFolder folder = new();
+        string path = sign + Path.GetFileName(folder);
+        ShardForgeConfig config = Read((setting, path)) with { ShareDirectory = isShared };
+        config = config with { DataDirectory = config.DataDirectory ?? Path.Combine(folder, "data") };
+        await Assert.ThatAsync(() => ShardForgeCluster.OpenAsync(config),
+            Throws.InstanceOf<ConfigurationException>().With.Message.Contain($"{setting} '{path}' would be the new directory"));
+        Assert.That(path, Does.Not.Exist);
+    }
+
+    [Test]
+    public async Task A_data_directory_that_exists_keeps_such_a_path()
+    {
+        string path = Directory.CreateDirectory($"~{Guid.NewGuid():N}").Name;
+        await (await ShardForgeCluster.OpenAsync(new() { DataDirectory = path, ShardCount = 1 })).DisposeAsync();
+        Assert.That(Path.Combine(path, "node"), Does.Exist);
+        Directory.Delete(path, recursive: true);
     }
 
     [Test]

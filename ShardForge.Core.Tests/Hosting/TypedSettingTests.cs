@@ -158,6 +158,25 @@ public sealed class TypedSettingTests
             Has.One.Contains($"DataDirectory: '{path}' was read as a relative path, which is {Path.GetFullPath(path)}"));
     }
 
+    [TestCase("""{ "ShardForge": { "ClusterSecret": "" } }""", "ClusterSecret is empty")]
+    [TestCase("""{ "ShardForge": { "AdditionalClusterSecrets": [""] } }""", "AdditionalClusterSecrets:0 is empty")]
+    [TestCase("""{ "ShardForge": { "Encryption": "" } }""", "Encryption must be a section")]
+    [TestCase("""{ "ShardForge": { "BackupStores": { "nas": { "Passphrase": "" } } } }""", "Passphrase is empty")]
+    [TestCase("""{ "ShardForge": { "Postgres": { "AdministratorPassword": "" } } }""", "AdministratorPassword is empty")]
+    [TestCase("""{ "ShardForge": { "NodeId": "n1" }, "LogDirectory": "log" }""", "LogDirectory is in the wrong place")]
+    [TestCase("""{ "ShardForge": { "StorageNodes": ["a:1"] } }""", "ShardCount is 0")]
+    public async Task The_file_of_serve_has_no_empty_secret_and_no_stray_setting_and_yields_to_flags(string json, string message)
+    {
+        using TempFolder folder = new();
+        string file = Path.Combine(folder, "node.json");
+        await File.WriteAllTextAsync(file, json);
+
+        // With no shards, the node opens in no case.
+        ToolRun run = await ToolRun.CallAsync(
+            "serve", "--settings", file, "--data", Path.Combine(folder, "data"), "--shards", "0", "--storage-nodes", "127.0.0.1:1");
+        Assert.That(run.Error, Does.Contain(message));
+    }
+
     [Test]
     public async Task Flags_take_units()
     {

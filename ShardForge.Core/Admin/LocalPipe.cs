@@ -1,5 +1,7 @@
 using System.IO.Pipes;
 using Microsoft.Extensions.Logging;
+using ShardForge.Common;
+using ShardForge.Consensus.NodeLog;
 
 namespace ShardForge.Admin;
 
@@ -56,6 +58,24 @@ internal sealed partial class LocalPipe : IAsyncDisposable
         LogNotOpened(logger, nodeId, failures.Count == 0 ? "every path for its socket is too long" : string.Join(' ', failures));
         return null;
     }
+
+    /// <summary>
+    /// Returns a handler that serves only while a directory is still the one that the node has opened. A pipe is named after the path, and
+    /// whoever comes after the directory was deleted or exchanged means another deployment.
+    /// </summary>
+    public static Func<PipeStream, Task> WhileInPlace(IFileSystem files, string directory, Guid instance, Func<PipeStream, Task> serve) =>
+        pipe =>
+        {
+            try
+            {
+                return NodeIdentity.Read(files, directory)?.InstanceId == instance ? serve(pipe) : Task.CompletedTask;
+            }
+            catch (Exception error) when (error is IOException or UnauthorizedAccessException or ShardForgeException)
+            {
+                // A node with a failing disk still has to be administered.
+                return serve(pipe);
+            }
+        };
 
     /// <summary>Connects to a pipe, or returns null if no process of this user listens there.</summary>
     public static async Task<PipeStream?> TryConnectAsync(string address, TimeSpan limit, CancellationToken cancellationToken)

@@ -33,8 +33,6 @@ internal static class SettingsReader
         [nameof(ShardForge.Limits.StatementBytesMax)] = static (limits, value) => limits with { StatementBytesMax = value.Bytes<long>() },
         [nameof(ShardForge.Limits.AllStatementsBytesMax)] =
             static (limits, value) => limits with { AllStatementsBytesMax = value.Bytes<long>() },
-        [nameof(ShardForge.Limits.RangeCacheBytesMax)] =
-            static (limits, value) => limits with { RangeCacheBytesMax = value.Bytes<long>() },
     };
 
     internal static readonly Dictionary<string, Setter<StorageResourceOptions>> Resources = new(StringComparer.OrdinalIgnoreCase)
@@ -70,7 +68,7 @@ internal static class SettingsReader
         [nameof(PostgresListenerOptions.UnixSocketDirectory)] = static (options, value) =>
             options with { UnixSocketDirectory = value.IsNull ? null : value.Text() },
         [nameof(PostgresListenerOptions.AdministratorPassword)] = static (options, value) =>
-            options with { AdministratorPassword = value.IsNull ? null : value.Text() },
+            options with { AdministratorPassword = value.Secret() },
         [nameof(PostgresListenerOptions.TrustLocal)] = static (options, value) => options with { TrustLocal = value.Flag() },
         [nameof(PostgresListenerOptions.ConnectionsMax)] = static (options, value) =>
             options with { ConnectionsMax = value.Count() },
@@ -95,7 +93,7 @@ internal static class SettingsReader
     {
         [nameof(BackupStoreOptions.Folder)] = static (store, value) => store with { Folder = value.IsNull ? null : value.Text() },
         [nameof(BackupStoreOptions.Address)] = static (store, value) => store with { Address = value.IsNull ? null : value.Text() },
-        [nameof(BackupStoreOptions.Passphrase)] = static (store, value) => store with { Passphrase = value.IsNull ? null : value.Text() },
+        [nameof(BackupStoreOptions.Passphrase)] = static (store, value) => store with { Passphrase = value.Secret() },
         [nameof(BackupStoreOptions.Unencrypted)] = static (store, value) => store with { Unencrypted = value.Flag() },
         [nameof(BackupStoreOptions.Store)] = static (_, value) => throw value.OnlyInCode(),
         [nameof(BackupStoreOptions.Encryption)] = static (_, value) => throw value.OnlyInCode(),
@@ -113,7 +111,7 @@ internal static class SettingsReader
 
     internal static readonly Dictionary<string, Setter<EncryptionOptions>> Encryption = new(StringComparer.OrdinalIgnoreCase)
     {
-        [nameof(EncryptionOptions.Passphrase)] = static (keys, value) => keys with { Passphrase = value.IsNull ? null : value.Text() },
+        [nameof(EncryptionOptions.Passphrase)] = static (keys, value) => keys with { Passphrase = value.Secret() },
         [nameof(EncryptionOptions.EarlierPassphrases)] = static (keys, value) => keys with { EarlierPassphrases = value.Secrets() },
         [nameof(EncryptionOptions.KeyWrapper)] = static (_, value) => throw value.OnlyInCode(),
         [nameof(EncryptionOptions.EarlierKeyWrappers)] = static (_, value) => throw value.OnlyInCode(),
@@ -138,9 +136,9 @@ internal static class SettingsReader
         [nameof(ShardForgeConfig.DataDirectoryMode)] = static (config, value) =>
             config with { DataDirectoryMode = value.IsNull ? null : value.Parse(FilePermissions.Parse) },
         [nameof(ShardForgeConfig.ClusterSecret)] = static (config, value) =>
-            config with { ClusterSecret = value.IsNull ? null : value.Text() },
+            config with { ClusterSecret = value.Secret() },
         [nameof(ShardForgeConfig.AdditionalClusterSecrets)] = static (config, value) =>
-            config with { AdditionalClusterSecrets = [.. value.Secrets().Where(static secret => secret.Length > 0)] },
+            config with { AdditionalClusterSecrets = value.Secrets() },
         [nameof(ShardForgeConfig.AllowPeersWithoutTls)] = static (config, value) => config with { AllowPeersWithoutTls = value.Flag() },
         [nameof(ShardForgeConfig.AllowPeersWithoutSecret)] = static (config, value) =>
             config with { AllowPeersWithoutSecret = value.Flag() },
@@ -216,22 +214,24 @@ internal static class SettingsReader
         return () => thumbprints;
     }
 
+    /// <param name="section">The settings.</param>
+    /// <param name="sources">The sources of the configuration in their order, or none if they are not known.</param>
     /// <exception cref="ConfigurationException">A setting is invalid; the message gives its path and its text.</exception>
-    public static ShardForgeConfig Read(IConfigurationSection section)
+    public static ShardForgeConfig Read(IConfigurationSection section, IConfigurationProvider[] sources)
     {
         if (!section.Exists())
         {
             throw new ConfigurationException(section.Path,
-                $"The configuration has no section '{section.Path}', and a node without settings would keep its data only in memory. Add "
-                    + $"the section, with DataDirectory at least. Nothing was opened or changed.");
+                $"The configuration has no section '{section.Path}'. Add it, with DataDirectory at least. Nothing was opened or changed.");
         }
 
         List<(string Setting, string Warning)> warnings = [];
-        return new Setting(section, warnings).Read(Node, new ShardForgeConfig()) with { Warnings = warnings };
+        return new Setting(section, warnings, sources).Read(Node, new ShardForgeConfig()) with { Warnings = warnings };
     }
 
     /// <summary>A configuration value, with its path for error messages.</summary>
-    internal readonly struct Setting(IConfigurationSection section, List<(string Setting, string Warning)> warnings)
+    internal readonly struct Setting(
+        IConfigurationSection section, List<(string Setting, string Warning)> warnings, IConfigurationProvider[] sources)
     {
         public string Key => section.Key;
 
@@ -246,7 +246,7 @@ internal static class SettingsReader
 
         public bool IsSection => string.IsNullOrEmpty(section.Value) && section.GetChildren().Any();
 
-        public Setting Child(string key) => new(section.GetSection(key), warnings);
+        public Setting Child(string key) => new(section.GetSection(key), warnings, sources);
 
         public string Text() => Value() ?? "";
 
@@ -300,20 +300,25 @@ internal static class SettingsReader
         /// <summary>Reads a list from an array, or from one string such as an environment variable.</summary>
         public T[] List<T>(Func<string, T> parse, Func<string, T[]> parseAll)
         {
-            if (Items() is { Length: > 0 } items)
-            {
-                if (!string.IsNullOrEmpty(section.Value))
-                    Warn($"'{section.Value}' was ignored, because another source gives this setting as an array. Use one form in all.");
+            if (Entries() is { Length: > 0 } items)
                 return Array.ConvertAll(items, item => item.Parse(parse));
-            }
-
             return IsNull ? [] : !string.IsNullOrWhiteSpace(section.Value) ? Parse(parseAll) : throw Refused(
                 "is empty. Omit the setting if the list has no entries.");
         }
 
-        /// <summary>Reads an array of secrets, or a single one. An emptied variable is none.</summary>
-        public string[] Secrets() =>
-            [.. (Items() is { Length: > 0 } items ? items : [this]).Select(static item => item.Text()).Where(static it => it.Length > 0)];
+        /// <summary>Reads a secret, or null for none. An empty one is refused.</summary>
+        public string? Secret() => Value() is "" ? throw EmptySecret() : section.Value;
+
+        /// <summary>Reads an array of secrets, or a single one.</summary>
+        public string[] Secrets()
+        {
+            if (Entries() is { Length: > 0 } items)
+                return Array.ConvertAll(items, static item => item.Secret() ?? throw item.EmptySecret());
+
+            // JSON's empty array arrives as an empty string too.
+            bool mayBeArray = FindSource()?.GetType().Name.Contains("Json", StringComparison.Ordinal) != false;
+            return section.Value is "" && mayBeArray ? [] : Secret() is { } only ? [only] : [];
+        }
 
         /// <summary>Refuses a value in place of a section without repeating it, since it may be the secret that belongs below.</summary>
         public Setting Section(string child) =>
@@ -322,7 +327,9 @@ internal static class SettingsReader
         /// <summary>Reads names with values from a section, or from one string such as <c>zone=a; disk=ssd</c>.</summary>
         public Dictionary<string, T> Pairs<T>(Func<string, T> parse, Func<string, string[]> split)
         {
-            if (string.IsNullOrWhiteSpace(section.Value) || Items().Length > 0)
+            if (!string.IsNullOrEmpty(section.Value) && Items().Length > 0)
+                throw InTwoForms();
+            if (string.IsNullOrWhiteSpace(section.Value))
                 return Children().ToDictionary(static child => child.Key, child => child.Parse(parse), StringComparer.Ordinal);
             return Parse(text =>
             {
@@ -365,9 +372,40 @@ internal static class SettingsReader
 
         private Setting[] Items()
         {
-            List<(string, string)> shared = warnings;
-            return [.. section.GetChildren().Select(child => new Setting(child, shared))];
+            Setting parent = this;
+            return [.. section.GetChildren().Select(child => parent.Child(child.Key))];
         }
+
+        /// <summary>Returns the entries of an array. The configuration would merge it with what other sources give as the list.</summary>
+        private Setting[] Entries()
+        {
+            Setting[] items = Items();
+            if (items.Length == 0)
+                return items;
+            string path = section.Path;
+            string[]? last = FindSource()?.GetChildKeys([], path).Distinct(StringComparer.OrdinalIgnoreCase).ToArray();
+            if (!string.IsNullOrEmpty(section.Value) || last is [])
+                throw InTwoForms();
+
+            // A source may replace one entry, as StorageNodes__2 does. One that begins with the first entry is meant as the whole list.
+            return last is null || last.Length == items.Length || !last.Contains("0", StringComparer.Ordinal) ? items : throw Refused(
+                $"has {last.Length} entries in one source and more in an earlier one, which would stay in the list. Give it in one source, "
+                + "or as one string in each.");
+        }
+
+        /// <summary>Finds the last source that has this setting, as a value or as a section.</summary>
+        private IConfigurationProvider? FindSource()
+        {
+            string path = section.Path;
+            return Array.FindLast(sources, source => source.TryGet(path, out _) || source.GetChildKeys([], path).Any());
+        }
+
+        // The value is left out, because it may be a secret.
+        private ConfigurationException InTwoForms() => Refused("is given as one value in one source, and as an array or a section in "
+            + "another, so neither replaces the other. Use the same form in all sources, or remove one.");
+
+        private ConfigurationException EmptySecret() =>
+            Refused("is empty, as after a variable that is not set. Give it its value, or leave the setting out if there is to be none.");
 
         private string? Value() =>
             section.GetChildren().Any() ? throw Refused("must be a single value, but has nested settings.") : section.Value;

@@ -17,13 +17,16 @@ public static class ShardForgeConfigurationExtensions
     /// </summary>
     /// <param name="configuration">The section with the settings, or the root configuration, in which case <see cref="DefaultSection"/> is
     /// read.</param>
-    /// <exception cref="ConfigurationException">There is no such section, a key is unknown (the message has the nearest name), or a value
-    /// is invalid.</exception>
+    /// <exception cref="ConfigurationException">There is no such section, a key is unknown (the message has the nearest name), a value
+    /// is invalid, or a setting is given in two forms or outside the section.</exception>
     /// <remarks>Addresses are text, as <c>10.0.0.5:7400</c>. <c>docs/reference/settings.md</c> lists the format of each setting.</remarks>
     public static ShardForgeConfig GetShardForgeConfig(this IConfiguration configuration)
     {
         ArgumentNullException.ThrowIfNull(configuration);
-        ShardForgeConfig config = SettingsReader.Read(configuration as IConfigurationSection ?? configuration.GetSection(DefaultSection));
+        if (configuration is not IConfigurationSection)
+            MisplacedSettings.Refuse(configuration);
+        ShardForgeConfig config = SettingsReader.Read(configuration as IConfigurationSection ?? configuration.GetSection(DefaultSection),
+            [.. (configuration as IConfigurationRoot)?.Providers ?? []]);
         return configuration is IConfigurationRoot root && IsSetToNull(root, $"{DefaultSection}:{nameof(config.Postgres)}")
             ? config with { Postgres = null } : config;
     }

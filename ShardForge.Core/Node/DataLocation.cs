@@ -75,6 +75,13 @@ internal sealed class DataLocation
         return new DataLocation(files, path, plan) { IsFormed = isFormed };
     }
 
+    /// <summary>Throws instead of creating a data directory such as <c>~/data</c>. A client node creates none.</summary>
+    public static void RefuseDoubtfulPath(ShardForgeConfig config, NodeEnvironment environment)
+    {
+        if (config is { DataDirectory: { } path, Role.IsClient: false })
+            SettingText.RefuseDoubtfulPath(nameof(config.DataDirectory), path, Find(config, environment).Files.DirectoryExists);
+    }
+
     /// <summary>The file system and the full path of the data directory, which need not exist.</summary>
     public static (IFileSystem Files, string Path) Find(ShardForgeConfig config, NodeEnvironment environment)
     {

@@ -37,7 +37,7 @@ internal sealed class NodeAdministration : IAsyncDisposable
         // This never throws: a node without the local pipe still works.
         if (hasFolder && config is { DataDirectory: { } directory, LocalAdministration: true })
             _pipe = LocalPipe.TryOpen(
-                ServeLocalAsync, () => PipeAddress.Candidates(directory), config.NodeId, logger);
+                node.WhileInPlace(ServeLocalAsync), () => PipeAddress.Candidates(directory), config.NodeId, logger);
     }
 
     public IClusterAdmin Admin { get; }

@@ -235,6 +235,10 @@ internal sealed class NodeRuntime
             return OpenCoreAsync(config with { PeerTls = config.PeerTls?.WithFilesAsFunctions() }, environment, cancellationToken);
     }
 
+    /// <inheritdoc cref="LocalPipe.WhileInPlace"/>
+    public Func<System.IO.Pipes.PipeStream, Task> WhileInPlace(Func<System.IO.Pipes.PipeStream, Task> serve) =>
+        LocalPipe.WhileInPlace(Location.Files, Location.Path, _core.Directory.Identity.InstanceId, serve);
+
     private static async Task<NodeRuntime> OpenCoreAsync(ShardForgeConfig config, NodeEnvironment environment,
         CancellationToken cancellationToken)
     {
@@ -244,6 +248,7 @@ internal sealed class NodeRuntime
             RemovedDirectory.Empty(config, environment);
             ShardForgeConfig own = LocalHost.WithRole(config, environment);
             own.ValidateDurability();
+            DataLocation.RefuseDoubtfulPath(own, environment);
             NodeRuntime node = new(own, await NodeEncryption.PrepareAsync(own, environment, cancellationToken).ConfigureAwait(false));
             try
             {

@@ -15,7 +15,6 @@ public sealed record Limits
     private readonly SizeSetting _peerQueue = new(256L * 1024 * 1024);
     private readonly SizeSetting _statement = new(1024L * 1024 * 1024);
     private readonly SizeSetting _allStatements = new(2048L * 1024 * 1024);
-    private readonly SizeSetting _rangeCache = new(128L * 1024 * 1024);
 
     /// <summary>The defaults.</summary>
     public static Limits Default { get; } = new();
@@ -74,11 +73,7 @@ public sealed record Limits
     /// <summary>The same as <see cref="StatementBytesMax"/> for all sessions of a node together. Default 2 GiB.</summary>
     public long AllStatementsBytesMax { get => _allStatements.Value; init => _allStatements = _allStatements with { Assigned = value }; }
 
-    /// <summary>Has no effect: a node keeps no range cache. It is accepted so that programs and settings files that set it keep working.
-    /// It must not be negative. Default 128 MiB.</summary>
-    public long RangeCacheBytesMax { get => _rangeCache.Value; init => _rangeCache = _rangeCache with { Assigned = value }; }
-
-    /// <summary>Tells whether the user chose a memory limit. Only a binder assigns its default to the limit that has no effect.</summary>
+    /// <summary>Tells whether the user chose a memory limit.</summary>
     internal bool IsChosen(string limit) => (limit switch
     {
         nameof(TransactionBytesMax) => _transaction,
@@ -87,7 +82,7 @@ public sealed record Limits
         nameof(StatementBytesMax) => _statement,
         nameof(AllStatementsBytesMax) => _allStatements,
         _ => throw new ArgumentOutOfRangeException(nameof(limit)),
-    }).IsChosen(isCopied: _rangeCache.Assigned == _rangeCache.Default);
+    }).IsChosen;
 
     /// <exception cref="LimitExceededException">The key is longer than <see cref="KeyBytesMax"/>.</exception>
     internal void CheckKey(ReadOnlySpan<byte> key)

@@ -89,6 +89,17 @@ internal static class SettingText
             + "variables here, or removes quotes and spaces. Write the full path, and move what is already there."
         : null;
 
+    /// <summary>Throws for a path that <see cref="WarnAboutPath"/> doubts, unless it is in use: its data must still be found.</summary>
+    public static void RefuseDoubtfulPath(string setting, string path, Func<string, bool> isInUse)
+    {
+        if (WarnAboutPath(path) is not null && Path.GetFullPath(path) is var full && !isInUse(Path.TrimEndingDirectorySeparator(full)))
+        {
+            throw new ConfigurationException(setting, $"{setting} '{path}' would be the new directory {full}, because nothing expands ~ "
+                + "and variables here, or removes quotes and spaces. Write the full path. If the directory is to have this name, create "
+                + "it first. Nothing was opened or changed.");
+        }
+    }
+
     /// <summary>Splits the stored form of a list; <c>none</c> is the empty list.</summary>
     public static string[] ParseList(string text) =>
         text == None ? [] : text.Split(',', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);

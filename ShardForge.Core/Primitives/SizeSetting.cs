@@ -6,11 +6,7 @@ internal readonly record struct SizeSetting(long Default, long? Assigned = null)
 {
     public long Value => Assigned ?? Default;
 
-    /// <summary>Tells whether the user chose the value.</summary>
-    /// <param name="isCopied">
-    /// Whether a configuration binder or a serializer filled the record. They assign every property, so a default means nothing there.
-    /// </param>
-    public bool IsChosen(bool isCopied) => Assigned is { } assigned && (assigned != Default || !isCopied);
+    public bool IsChosen => Assigned is not null;
 
     public bool Equals(SizeSetting other) => Value == other.Value;
 

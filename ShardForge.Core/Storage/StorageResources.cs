@@ -136,7 +136,6 @@ public sealed record StorageResourceOptions
 {
     private readonly SizeSetting _blockCache = new(256L * 1024 * 1024);
     private readonly SizeSetting _writeBuffer = new(256L * 1024 * 1024);
-    private readonly SizeSetting _compaction = new(0);
     private readonly SizeSetting _jobs = new(Math.Clamp(Environment.ProcessorCount / 2, 2, 8));
 
     /// <summary>The capacity of the block cache, in bytes. Default 256 MiB; must not be negative.</summary>
@@ -152,7 +151,7 @@ public sealed record StorageResourceOptions
     public int BackgroundJobs { get => (int)_jobs.Value; init => _jobs = _jobs with { Assigned = value }; }
 
     /// <summary>The rate limit for compaction writes, in bytes per second. The default, 0, means no limit.</summary>
-    public long CompactionBytesPerSecond { get => _compaction.Value; init => _compaction = _compaction with { Assigned = value }; }
+    public long CompactionBytesPerSecond { get; init; }
 
     /// <summary>
     /// Whether SSTables are read with direct I/O, which bypasses the page cache. The block cache is then their only cache, so make it
@@ -160,10 +159,9 @@ public sealed record StorageResourceOptions
     /// </summary>
     public bool DirectReads { get; init; }
 
-    /// <summary>Whether the user chose the number of threads. A binder is recognised by having assigned the other settings too.</summary>
-    internal bool AreJobsChosen => _jobs.IsChosen(isCopied: _blockCache.Assigned is not null && _compaction.Assigned is not null);
+    /// <summary>Whether the user chose the number of threads.</summary>
+    internal bool AreJobsChosen => _jobs.IsChosen;
 
-    /// <summary>Tells whether the user chose a memory limit. A binder is recognised by having assigned both other settings too.</summary>
-    internal bool IsChosen(string limit) => (limit is nameof(BlockCacheBytes) ? _blockCache : _writeBuffer)
-        .IsChosen(isCopied: _jobs.Assigned is not null && _compaction.Assigned is not null);
+    /// <summary>Tells whether the user chose a memory limit.</summary>
+    internal bool IsChosen(string limit) => (limit is nameof(BlockCacheBytes) ? _blockCache : _writeBuffer).IsChosen;
 }

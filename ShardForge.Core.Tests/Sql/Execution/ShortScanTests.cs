@@ -185,16 +185,6 @@ public sealed class ShortScanTests
         await AssertEachUpdateIsSeenAsync(cluster[added], reader);
     }
 
-    [Test]
-    public async Task RangeCacheBytesMax_is_accepted_and_changes_no_answer([Values(0, 20_000)] int bytesMax)
-    {
-        await using ShardForgeCluster node =
-            await ShardForgeCluster.OpenAsync(new() { Durable = false, Limits = new Limits { RangeCacheBytesMax = bytesMax } });
-        await using ShardForgeConnection reader = await node.OpenAsync(Table);
-
-        await AssertEachUpdateIsSeenAsync(node, reader);
-    }
-
     // The fast path is taken only by a statement that has run before.
     private static async Task WarmAsync(ShardForgeConnection reader, string query)
     {

@@ -45,7 +45,10 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
         if (config is not { ShareDirectory: true, DataDirectory: not null } || environment.FileSystem is not null)
             return null;
         config.Validate();
-        return LocalHost.WithRole(config, environment).Role.IsClient ? null : new(config, environment);
+        if (LocalHost.WithRole(config, environment).Role.IsClient)
+            return null;
+        DataLocation.RefuseDoubtfulPath(config, environment);
+        return new(config, environment);
     }
 
     /// <summary>Opens the storage node if the directory is free, and otherwise a client node of its owner.</summary>
@@ -155,8 +158,8 @@ internal sealed partial class SharedDirectory(ShardForgeConfig config, NodeEnvir
             if (storage.Config.Role.IsClient)
                 return _storage = storage;
             (_storage, _ownership) = (storage, ownership);
-            _pipe = LocalPipe.TryOpen(
-                pipe => storage.Network.ServeLocalAsync(new PipeConnection(pipe)), Owner.FindPipes, storage.Config.NodeId, _logger);
+            _pipe = LocalPipe.TryOpen(storage.WhileInPlace(pipe => storage.Network.ServeLocalAsync(new PipeConnection(pipe))),
+                Owner.FindPipes, storage.Config.NodeId, _logger);
             storage.Monitor.Own.Add(FindProblems);
             return storage;
         }

@@ -41,16 +41,26 @@ internal sealed class DiskPlan
         string[] listed = [.. config.ShardDirectories.Select(static path => Full(Shards, path))];
         if (listed.GroupBy(static path => path, comparer).FirstOrDefault(static same => same.Skip(1).Any()) is { } twice)
             throw Refused(Shards, $"has {twice.Key} twice");
+        if (config.LogDirectory is not null)
+            SettingText.RefuseDoubtfulPath(Log, config.LogDirectory, IsInUse);
+        string? misread = config.Warnings.FirstOrDefault(static each => each.Setting.EndsWith(Shards, StringComparison.OrdinalIgnoreCase))
+            .Warning;
         foreach ((string path, string full) in config.ShardDirectories.Zip(listed))
         {
-            // A directory that exists, or that the node has used, keeps whatever name it has.
-            if (SettingLists.DoubtPath(path) is { } doubt && !files.DirectoryExists(full) && !comparer.Equals(full, home)
-                && !Stored.Others.Any(disk => comparer.Equals(disk.Path, full)))
+            SettingText.RefuseDoubtfulPath(Shards, path, IsInUse);
+            if (SettingLists.DoubtPath(path) is { } doubt && !IsInUse(full))
             {
                 throw Refused(Shards, $"names '{path}', which does not exist and {doubt}. Write the list as an array, or as one string "
                     + "with commas, such as /disk1/db,/disk2/db. If the directory is to have this name, create it first");
             }
         }
+
+        if (misread is not null && Array.Find(listed, full => !IsInUse(full)) is { } absent)
+            throw Refused(Shards, $"names {absent}, which does not exist. {misread} If the list is as meant, create the directory first");
+
+        // A directory that exists, or that the node has used, keeps whatever name it has.
+        bool IsInUse(string full) =>
+            files.DirectoryExists(full) || comparer.Equals(full, home) || Stored.Others.Any(disk => comparer.Equals(disk.Path, full));
 
         string[] paths = [.. listed.Append(log).Except([home], comparer)];
         _disks.Add(new Disk(files, Guid.Empty, home, listed.Length == 0 || listed.Contains(home, comparer)));

@@ -13,6 +13,8 @@ internal sealed class ServeFlags
 {
     private const string Section = ShardForgeConfigurationExtensions.DefaultSection;
 
+    private static readonly string[] s_protections = ["Secret", "Passphrase", "Password", "File", "Encryption", "PeerTls"];
+
     private readonly Option<string?> _file = Text("--settings", "file", $"A JSON file with a section {Section}, as in appsettings.json.");
     private readonly Option<IPEndPoint?> _postgres =
         ServeCommand.Address("--postgres", "Listen for PostgreSQL clients here. The default is 127.0.0.1:5432.");
@@ -47,22 +49,27 @@ internal sealed class ServeFlags
     /// <summary>Merges the file, the environment and the flags that have one value.</summary>
     public IConfiguration ReadSettings(Session session)
     {
-        // In the file, an empty string or array is the same as no value. An empty secret is kept, so that the node refuses it.
+        Dictionary<string, string?> flags = _plain.Select(flag => (flag.Setting, Value: session.Get(flag.Option)))
+            .Append((Setting: nameof(ShardForgeConfig.DataDirectory), Value: session.DataDirectory))
+            .Append((Setting: nameof(ShardForgeConfig.ShardDirectories), Value: session.Get(_disks)))
+            .Where(static flag => flag.Value is not null)
+            .ToDictionary(static flag => $"{Section}:{flag.Setting}", static flag => flag.Value, StringComparer.OrdinalIgnoreCase);
+        if (session.Get(_trustLocal))
+            flags[TiKvServer.TrustLocalKey] = bool.TrueString;
         ConfigurationBuilder sources = new();
         if (session.Get(_file) is { } file)
-        {
-            sources.AddInMemoryCollection(ReadFile(file).AsEnumerable()
-                .Select(static each => each.Value is "" && !IsSecret(each.Key) ? new(each.Key, null) : each));
-        }
+            Add(ReadFile(file).AsEnumerable().Select(static it => it.Value is "" && IsEmptyNone(it.Key) ? new(it.Key, null) : it));
+        Add(new ConfigurationBuilder().AddEnvironmentVariables().Build().AsEnumerable());
+        return sources.AddInMemoryCollection(flags).Build();
 
-        IEnumerable<KeyValuePair<string, string?>> flags = _plain.Select(flag => (flag.Setting, Value: session.Get(flag.Option)))
-            .Append((Setting: nameof(ShardForgeConfig.DataDirectory), Value: session.DataDirectory))
-            .Where(static flag => flag.Value is not null)
-            .Select(static flag => KeyValuePair.Create($"{Section}:{flag.Setting}", flag.Value));
-        if (session.Get(_trustLocal))
-            flags = flags.Append(new(TiKvServer.TrustLocalKey, bool.TrueString));
-        return sources.AddEnvironmentVariables().AddInMemoryCollection(flags).Build();
+        // A flag replaces an array too, which a later source of the configuration would not.
+        void Add(IEnumerable<KeyValuePair<string, string?>> settings) => sources.AddInMemoryCollection(
+            settings.Where(each => !flags.Keys.Any(flag => each.Key.StartsWith($"{flag}:", StringComparison.OrdinalIgnoreCase))));
     }
+
+    // In the file, an empty string or array is the same as no value, unless the node would then run without a protection.
+    private static bool IsEmptyNone(string key) => !ConfigurationPath.GetSectionKey(key).All(char.IsAsciiDigit)
+        && !Array.Exists(s_protections, end => key.EndsWith(end, StringComparison.OrdinalIgnoreCase));
 
     /// <exception cref="ConfigurationException">A setting is unknown or invalid.</exception>
     public ShardForgeConfig ReadConfig(Session session, IConfiguration settings)
@@ -70,7 +77,7 @@ internal sealed class ServeFlags
         if (settings[$"{Section}:{nameof(ShardForgeConfig.DataDirectory)}"] is null
             && settings[$"{Section}:{nameof(ShardForgeConfig.StorageNodes)}"] is null)
             throw new UsageException($"serve needs a data directory: pass --data, or set {Section}:DataDirectory in --settings.");
-        ShardForgeConfig config = WithDisks(settings, session.Get(_disks)).GetShardForgeConfig();
+        ShardForgeConfig config = settings.GetShardForgeConfig();
         ShardForgeConfig lists = new ConfigurationBuilder()
             .AddInMemoryCollection([KeyValuePair.Create<string, string?>($"{Section}:{nameof(config.NodeId)}", config.NodeId)])
             .AddInMemoryCollection(ReadPairs(session, _members, nameof(config.Members), SettingLists.SplitAddresses))
@@ -91,25 +98,16 @@ internal sealed class ServeFlags
         };
     }
 
-    private static bool IsSecret(string key) =>
-        Array.Exists(["Secret", "Passphrase", "Password"], (string end) => key.EndsWith(end, StringComparison.OrdinalIgnoreCase));
-
-    // The flag replaces an array of the file too, which a later source of the configuration would not.
-    private static IConfiguration WithDisks(IConfiguration settings, string? disks)
-    {
-        const string Key = $"{Section}:{nameof(ShardForgeConfig.ShardDirectories)}";
-        return disks is null ? settings : new ConfigurationBuilder().AddInMemoryCollection(settings.AsEnumerable()
-            .Where(static each => !$"{each.Key}:".StartsWith($"{Key}:", StringComparison.OrdinalIgnoreCase))
-            .Append(new(Key, disks))).Build();
-    }
-
     private static IConfigurationRoot ReadFile(string file)
     {
         try
         {
             using FileStream stream = File.OpenRead(file);
             IConfigurationRoot read = new ConfigurationBuilder().AddJsonStream(stream).Build();
-            return read.GetSection(Section).Exists() ? read : throw new FormatException($"It has no section \"{Section}\".");
+            if (!read.GetSection(Section).Exists())
+                throw new FormatException($"It has no section \"{Section}\".");
+            return read.GetChildren().FirstOrDefault(static each => SettingsReader.Node.ContainsKey(each.Key)) is { } outside
+                ? throw new FormatException($"{outside.Key} is in the wrong place. Move it into the section \"{Section}\".") : read;
         }
         catch (Exception error)
             when (error is IOException or UnauthorizedAccessException or FormatException or System.Text.Json.JsonException)
