@@ -13,11 +13,12 @@ namespace ShardForge;
 /// <para>Some settings are <i>initial</i>: they apply only when a cluster is started for the first time, and the cluster remembers them.
 /// Opening a node later with another value keeps the stored one and logs a warning.</para>
 /// <para>The settings can also come from a file: <c>services.AddShardForge(configuration)</c> reads them, and refuses names that it does
-/// not know. <c>configuration.Get&lt;ShardForgeConfig&gt;()</c> works too, but ignores such names. Addresses are text there, as in
-/// <c>10.0.0.5:7400</c>. See <c>docs/reference/settings.md</c>.</para>
+/// not know. Addresses are text there, as in <c>10.0.0.5:7400</c>. See <c>docs/reference/settings.md</c>.</para>
 /// </remarks>
 public sealed partial record ShardForgeConfig
 {
+    internal const string DefaultClusterName = "shardforge";
+
     // This is not the interned literal, so the default can be told from an explicit "node-1", even after a binder has copied it.
     private static readonly string s_defaultNodeId = new("node-1".AsSpan());
 
@@ -28,7 +29,7 @@ public sealed partial record ShardForgeConfig
     /// The name of the cluster, 1 to 128 bytes of UTF-8, fixed when the cluster is formed. Nodes with different names refuse to talk to
     /// each other. Default <c>shardforge</c>.
     /// </summary>
-    public string ClusterName { get; init; } = "shardforge";
+    public string ClusterName { get; init; } = DefaultClusterName;
 
     /// <summary>
     /// The name of this node in the cluster, 1 to 128 bytes of UTF-8. A data directory keeps the name with which it was created. Default
@@ -58,7 +59,8 @@ public sealed partial record ShardForgeConfig
     /// <summary>
     /// The directory of the socket in the connection strings that <c>builder.AddShardForge(name)</c> sets, which reads it only from the
     /// host's configuration. It is created for the process's user alone, and has to be the same on every copy. With null, the default, it
-    /// is <c>/tmp/shardforge.{application name}</c>, or that name in <c>%ProgramData%</c> on Windows.
+    /// is <c>/tmp/shardforge.{application}+{cluster name}@{environment}</c>, without a default name and without the environment Production.
+    /// On Windows it is in <c>%ProgramData%</c>.
     /// </summary>
     public string? SocketDirectory { get; init; }
 

@@ -1,14 +1,21 @@
 using System.Collections.Concurrent;
+using System.Data.Common;
 using System.Net;
 using System.Net.Sockets;
 using System.Runtime.Versioning;
 using System.Transactions;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Npgsql;
+using NUnit.Framework.Constraints;
+using ShardForge.Admin;
+using ShardForge.Backup;
 using ShardForge.Hosting;
+using ShardForge.Hosting.Connections;
+using ShardForge.Metadata;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Hosting;
@@ -98,6 +105,234 @@ public sealed class HostConnectionStringTests
             Is.EqualTo("Job queuework"));
     }
 
+    [TestCase("Host=old;Username=app;Password=secret;Database=shop", "app shop false true")]
+    [TestCase("Server=old;User ID=My App;DB=My Shop", "My App My Shop false true")]
+    [TestCase("postgres://app:secret@old:5432/shop?sslmode=require", "app shop false true")]
+    [TestCase("Host=old;Username=app;Database=shardforge", "app shardforge false true")]
+    [TestCase("Host=old;Username=postgres;Database=shop", "shardforge shop true true")]
+    [TestCase("Host=old", "shardforge postgres true true")]
+    [TestCase("TODO", "shardforge postgres true true")]
+    public async Task The_string_keeps_its_role_and_its_database(string replaced, string expected)
+    {
+        using IHost host = Create(("ConnectionStrings:Shop", replaced)).Build();
+        await QueryAsync(StringOf(host), "create table t ()");
+        Assert.That(await QueryAsync(StringOf(host), "select concat_ws(' ', current_user, current_database(), (rolsuper or rolcreaterole "
+            + "or rolbypassrls or rolreplication)::text, rolcreatedb::text) from pg_roles where rolname = current_user"),
+            Is.EqualTo(expected));
+    }
+
+    [Test]
+    public async Task The_new_role_can_drop_its_database_create_it_again_and_install_every_extension([Values] bool isClustersName)
+    {
+        using IHost host = Create(("ConnectionStrings:Shop", "Username=app;Database=shop;Pooling=false"),
+            ("ShardForge:ClusterName", isClustersName ? "shop" : "other")).Build();
+        await QueryAsync(StringOf(host), "create table t ()");
+        await QueryAsync($"{StringOf(host)};Database=postgres", "drop database shop with (force)");
+        await Assert.ThatAsync(() => QueryAsync(StringOf(host), "select 1"), HasState("3D000"));
+        await QueryAsync($"{StringOf(host)};Database=postgres", "create database shop");
+
+        await QueryAsync(StringOf(host), "create table t ()");
+        foreach (string name in (string[])(await QueryAsync(StringOf(host), "select array_agg(name::text) from pg_available_extensions"))!)
+            await QueryAsync(StringOf(host), $"create extension if not exists \"{name}\" cascade");
+        Assert.That(await QueryAsync(StringOf(host), "select count(*) from pg_available_extensions where installed_version is null"),
+            Is.Zero);
+    }
+
+    [Test]
+    public async Task A_missing_role_of_an_existing_database_is_refused_until_it_is_created()
+    {
+        using IHost host = Create(("ConnectionStrings:Shop", "Username=app")).Build();
+        await host.StartAsync();
+        await Assert.ThatAsync(() => QueryAsync(StringOf(host), "select 1"), HasState("28000").And.Property("Hint").Contains("Username"));
+        await QueryAsync(host.Services.GetRequiredService<ShardForgeCluster>().ConnectionString, "create role app login");
+        Assert.That(await QueryAsync(StringOf(host), "select current_user::text"), Is.EqualTo("app"));
+        await host.StopAsync();
+    }
+
+    [Test]
+    public async Task A_later_string_gets_its_own_database_beside_the_tables_of_a_new_cluster()
+    {
+        HostApplicationBuilder builder = Create(("ConnectionStrings:Jobs", "Database=jobs"));
+        await QueryAsync(builder.Configuration.GetConnectionString("Shop")!, "create table t ()");
+        builder.AddShardForge("Jobs");
+        using IHost host = builder.Build();
+        Assert.That(await QueryAsync(StringOf(host, "Jobs"), "select to_regclass('t') is null"), Is.True);
+    }
+
+    [Test]
+    public async Task Three_copies_create_the_database_and_its_role_at_once()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        IHost[] hosts = [.. Enumerable.Range(0, 3).Select(copy => CreateOn(cluster[copy], "Username=app;Database=shop"))];
+        object?[] seen = await Task.WhenAll(hosts.Select(static host => QueryAsync(StringOf(host), "select user || current_database()")));
+        Array.ForEach(hosts, static host => host.Dispose());
+        Assert.That(seen, Is.All.EqualTo("appshop"));
+    }
+
+    [Test]
+    public async Task A_copy_that_joins_a_new_cluster_later_creates_a_database_beside_its_tables()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 1, ShardCount = 1 });
+        using IHost first = CreateOn(cluster[0], "");
+        await QueryAsync(StringOf(first), "create table t ()");
+        using IHost later = CreateOn(cluster[await cluster.AddNodeAsync()], "Database=jobs");
+        Assert.That(await QueryAsync(StringOf(later), "select current_database()::text"), Is.EqualTo("jobs"));
+    }
+
+    [Test]
+    public async Task An_application_of_an_older_release_never_starts_on_a_new_database(
+        [Values("upgraded", "finished", "restored")] string way)
+    {
+        await StoreOldClusterAsync(way);
+        using (IHost host = Create(("ConnectionStrings:Shop", "Username=app;Database=shop")).Build())
+        {
+            const string Remedy = "Take Database and Username out of ConnectionStrings:Shop";
+            await Assert.ThatAsync(() => QueryAsync(StringOf(host), "select 1"), HasState("28000").And.Message.Contains(Remedy));
+            await Assert.ThatAsync(() => QueryAsync($"{StringOf(host)};Username=shardforge;Database=postgres", "create database shop"),
+                HasState("28000"));
+            await Assert.ThatAsync(() => host.StartAsync(), Throws.InstanceOf<ConfigurationException>().With.Message.Contains(Remedy));
+        }
+
+        using IHost mended = Create(("ConnectionStrings:Shop", "Host=old")).Build();
+        await mended.StartAsync();
+        Assert.That(await QueryAsync(StringOf(mended), "select n from t"), Is.EqualTo(7));
+        await mended.StopAsync();
+    }
+
+    [Test]
+    public async Task An_application_of_an_older_release_does_not_start_without_its_role()
+    {
+        await StoreOldClusterAsync("upgraded");
+        using IHost host = Create(("ConnectionStrings:Shop", "Username=app")).Build();
+        await Assert.ThatAsync(() => host.StartAsync(), Throws.InstanceOf<ConfigurationException>().With.Message.Contains("Take Username"));
+    }
+
+    [Test]
+    public async Task An_application_of_an_older_release_gets_a_new_database_that_its_call_names()
+    {
+        await StoreOldClusterAsync("upgraded");
+        HostApplicationBuilder builder = Create();
+        builder.AddShardForge("Jobs", database: "jobs");
+        using IHost host = builder.Build();
+        Assert.That(await QueryAsync(StringOf(host, "Jobs"), "select current_database()::text"), Is.EqualTo("jobs"));
+    }
+
+    [Test]
+    public void A_string_that_a_later_source_overrides_is_refused()
+    {
+        HostApplicationBuilder builder = Create();
+        builder.Configuration.AddCommandLine(["--ConnectionStrings:Shop=Host=old"]);
+        Assert.That(() => builder.Build(), Throws.InstanceOf<ConfigurationException>().With.Message.Contains("Shop is overridden"));
+        Assert.That(Sockets, Does.Not.Exist);
+    }
+
+    [Test]
+    public void A_malformed_string_does_not_become_the_superusers() => Assert.That(
+        () => Create(("ConnectionStrings:Shop", "Username=app;Password='open")),
+        Throws.InstanceOf<ConfigurationException>().With.Message.Contains("malformed"));
+
+    [Test]
+    public async Task The_superusers_data_source_does_not_stand_in_for_the_applications()
+    {
+        HostApplicationBuilder builder = Create(("ConnectionStrings:Shop", "Username=app;Database=shop"));
+        await using NpgsqlDataSource own = NpgsqlDataSource.Create(builder.Configuration.GetConnectionString("Shop")!);
+        builder.Services.TryAddSingleton<DbDataSource>(own);
+        using IHost host = builder.Build();
+        Assert.That(host.Services.GetRequiredService<DbDataSource>(), Is.SameAs(own));
+    }
+
+    [Test]
+    public async Task A_cache_follows_the_database_of_the_string()
+    {
+        HostApplicationBuilder builder = Create(("ConnectionStrings:Shop", "Username=app;Database=shop"));
+        string text = builder.Configuration.GetConnectionString("Shop")!;
+        builder.Services.AddShardForgeTableCache<int, object>("t", async (_, _, _) => await QueryAsync(text, "select n from t"));
+        using IHost host = builder.Build();
+        await QueryAsync(host.Services.GetRequiredService<ShardForgeCluster>().ConnectionString, "create table t (id int primary key)");
+        await QueryAsync(text, "create table t (id int primary key, n int); insert into t values (1, 7)");
+        await host.StartAsync();
+        TableCache<int, object> cache = host.Services.GetRequiredService<TableCache<int, object>>();
+        await cache.CatchUpAsync();
+        Assert.That(await cache.GetAsync(1), Is.EqualTo(7));
+
+        await QueryAsync(text, "update t set n = 8");
+        await cache.CatchUpAsync();
+        Assert.That(await cache.GetAsync(1), Is.EqualTo(8));
+        await host.StopAsync();
+    }
+
+    [Test]
+    public async Task A_cache_has_to_choose_between_the_databases_of_two_strings()
+    {
+        HostApplicationBuilder builder = Create(("ConnectionStrings:Shop", "Database=shop"), ("ConnectionStrings:Jobs", "Database=jobs"));
+        builder.AddShardForge("Jobs").Services.AddShardForgeTableCache<int, object>("t", static (_, _, _) => default);
+        using IHost host = builder.Build();
+        await Assert.ThatAsync(() => host.StartAsync(), Throws.InstanceOf<ConfigurationException>().With.Message.Contains("Set Database"));
+    }
+
+    [Test]
+    public async Task A_test_database_has_the_role_of_the_string_as_its_owner()
+    {
+        await using ShardForgeTestTemplate template = new(static text => QueryAsync(text, "create table t as select 7 as n union select 8; "
+            + "alter table t enable row level security, force row level security; create policy own on t using (n = 7)"));
+        HostApplicationBuilder builder = Create(("ConnectionStrings:Shop", "Username=app;Database=shop"));
+        builder.Services.AddShardForgeTestDatabase(template);
+        using IHost host = builder.Build();
+        Assert.That(await QueryAsync(StringOf(host), "create table u (); select user || sum(n) from t"), Is.EqualTo("app7"));
+    }
+
+    [Test]
+    public void The_default_address_names_the_deployment()
+    {
+        string application = Path.GetFileName(_folder), plain = SocketAddresses.DirectoryOf(application, "shardforge", "Production");
+        HostApplicationBuilder builder =
+            Host.CreateEmptyApplicationBuilder(new() { ApplicationName = application, EnvironmentName = "Staging" });
+        builder.Configuration.AddCommandLine(["--ShardForge:ClusterName=orders"]);
+        builder.AddShardForge("Shop");
+        using IHost host = builder.Build();
+        Assert.That(plain, Does.EndWith($"shardforge.{application}"));
+        Assert.That(StringOf(host), Does.StartWith($"Host={plain}+orders@staging;"));
+    }
+
+    [Test]
+    public void Deployments_with_long_or_odd_names_have_different_addresses()
+    {
+        string[] names = ["a", "a+b", "a@b", "a b", "ab", new('a', 60), new('a', 61)];
+        string[] all = [.. names.SelectMany(application => names.SelectMany(
+            cluster => names.Select(environment => SocketAddresses.DirectoryOf(application, cluster, environment))))];
+        Assert.That(all, Is.Unique.And.All.Length.AtMost(88));
+    }
+
+    [Test]
+    [Platform("Linux")]
+    public void A_host_is_known_as_one_while_its_sockets_directory_is_deleted()
+    {
+        string path = Path.Combine(Sockets, ".s.PGSQL.5432");
+        using (Create().Build())
+        {
+            Directory.Delete(Sockets, recursive: true);
+            Assert.That(ProcessMark.IsSet(path, Environment.ProcessId));
+        }
+
+        Assert.That(ProcessMark.IsSet(path, Environment.ProcessId), Is.False);
+    }
+
+    [Test]
+    [Platform(Exclude = "Win", Reason = "It moves a directory that is in use.")]
+    public async Task A_tool_does_not_reach_a_node_whose_directory_has_made_way_for_another()
+    {
+        await (await ShardForgeCluster.OpenAsync(new() { DataDirectory = Data + "2", ShardCount = 1 })).DisposeAsync();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { DataDirectory = Data, ShardCount = 1 });
+        Directory.Move(Data, Data + "3");
+        Directory.Move(Data + "2", Data);
+        await using AdminConnection? tool = await AdminConnection.TryOpenAsync(Data);
+        await Assert.ThatAsync(() => tool!.GetStatusAsync(), Throws.InstanceOf<ShardForgeException>());
+
+        Directory.Move(Data, Data + "2");
+        Directory.Move(Data + "3", Data);
+        Assert.That((await tool!.GetStatusAsync()).Shards, Has.Count.EqualTo(1));
+    }
+
     [Test]
     public async Task An_older_builder_has_the_string_in_earlier_callbacks_too()
     {
@@ -176,6 +411,32 @@ public sealed class HostConnectionStringTests
         Directory.Delete(Sockets, recursive: true);
         await TestHost.UntilAsync(() => Directory.Exists(Sockets) && Directory.GetFiles(Sockets, "5432-*").Length > 0, "the socket");
         Assert.That(await QueryAsync(StringOf(host), "select 7"), Is.EqualTo(7));
+    }
+
+    private static EqualConstraint HasState(string state) =>
+        Throws.InstanceOf<PostgresException>().With.Property("SqlState").EqualTo((object)state);
+
+    private async Task StoreOldClusterAsync(string way)
+    {
+        ShardForgeConfig config = new() { DataDirectory = Data, ShardCount = 1 };
+        await using ShardForgeCluster old = await ShardForgeCluster.OpenAsync(
+            config with { DataDirectory = way == "restored" ? Data + "2" : Data, InitialFeatureLevel = FeatureLevels.Release06 });
+        await QueryAsync(old.ConnectionString, "create table t as select 7 as n");
+        if (way == "finished")
+            await old.Admin.FinishUpgradeAsync();
+        if (way != "restored")
+            return;
+        FolderObjectStore store = new(Path.Combine(_folder, "backups"));
+        await old.BackupAsync(store, new() { Chain = "old" });
+        await using ShardForgeCluster restored = await ShardForgeCluster.OpenAsync(config);
+        await restored.RestoreAsync(store, new() { Chain = "old" });
+    }
+
+    private IHost CreateOn(ShardForgeCluster node, string replaced)
+    {
+        HostApplicationBuilder builder = Create(("ConnectionStrings:Shop", replaced));
+        builder.Services.AddSingleton(node);
+        return builder.Build();
     }
 
     private static string StringOf(IHost host, string name = "Shop") =>

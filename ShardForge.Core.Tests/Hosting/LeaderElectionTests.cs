@@ -123,7 +123,7 @@ public sealed class LeaderElectionTests
         IHost[] hosts = [.. Enumerable.Range(0, 3).Select(copy =>
         {
             HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(null);
-            builder.Services.AddSingleton(cluster[copy]).AddScoped(_ => new Copy(copy, started)).AddShardForgeLeaderService<Job>();
+            builder.Services.AddSingleton(cluster[copy]).AddScoped(_ => new Copy(copy, started)).AddShardForgeLeaderService<Job>("job");
             return builder.Build();
         })];
         await Task.WhenAll(hosts.Select(host => host.StartAsync(limit.Token)));

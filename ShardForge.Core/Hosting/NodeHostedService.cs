@@ -78,8 +78,11 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
 
         try
         {
-            if (_options.WaitUntilReady)
-                await _cluster.WaitUntilReadyAsync(cancellationToken).ConfigureAwait(false);
+            if (!_options.WaitUntilReady)
+                return;
+            await _cluster.WaitUntilReadyAsync(cancellationToken).ConfigureAwait(false);
+            if (_hosted is not null)
+                await _hosted.StartAsync(_cluster, cancellationToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException) when (lifetime is { ApplicationStopping.IsCancellationRequested: true })
         {

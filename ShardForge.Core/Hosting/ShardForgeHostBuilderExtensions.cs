@@ -13,14 +13,16 @@ public static class ShardForgeHostBuilderExtensions
     /// </summary>
     /// <param name="builder">The host's builder.</param>
     /// <param name="name">The name of the connection string. Call the method once for each name.</param>
-    /// <param name="database">The database, which is created if it is missing, or null for the default database.</param>
+    /// <param name="database">The database, or null for that of the replaced string, or else the default one.</param>
     /// <param name="options">The hosting options, or null for the defaults. Those of the first call apply.</param>
     /// <returns><paramref name="builder"/>.</returns>
     /// <exception cref="ConfigurationException">There is no such section, a key is unknown, or a value is invalid.</exception>
     /// <remarks>
     /// The string works at once, also before the host is built or started. It can be stored: it is the same after a restart and on every
-    /// copy of the application, and has no password. Only the user of the process can connect with it. Options such as <c>Search Path</c>
-    /// are kept from the string that it replaces. A node that <c>builder.Services.AddShardForge</c> has registered before is used as it is.
+    /// copy of the application, and has no password. Only the user of the process can connect with it. It keeps the <c>Username</c>, the
+    /// <c>Database</c> and options such as <c>Search Path</c> of the string that it replaces. A missing database is created, and so is a
+    /// missing role, as its owner. Without a user, or with <c>postgres</c>, it connects as the superuser. A node that
+    /// <c>builder.Services.AddShardForge</c> has registered before is used as it is.
     /// </remarks>
     /// <example>
     /// <code>
@@ -34,8 +36,9 @@ public static class ShardForgeHostBuilderExtensions
         ArgumentNullException.ThrowIfNull(builder);
         Check(name, database);
         HostedDatabase hosted = FindIn(builder.Properties, () => builder.Configuration, builder.Environment);
+        ConnectionStringSource source = hosted.AddName(name, database);
         hosted.Register(builder.Services, options);
-        builder.Configuration.Add(hosted.AddName(name, database));
+        builder.Configuration.Add(source);
         return builder;
     }
 
@@ -69,7 +72,7 @@ public static class ShardForgeHostBuilderExtensions
     private static HostedDatabase FindIn(IDictionary<object, object> properties, Func<IConfiguration> configuration, IHostEnvironment host)
     {
         if (!properties.TryGetValue(typeof(HostedDatabase), out object? found))
-            properties[typeof(HostedDatabase)] = found = new HostedDatabase(configuration, host.ApplicationName ?? "");
+            properties[typeof(HostedDatabase)] = found = new HostedDatabase(configuration, host);
         return (HostedDatabase)found;
     }
 }

@@ -6,6 +6,7 @@ using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.DependencyInjection.Extensions;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using ShardForge.Hosting.Connections;
 using ShardForge.Hosting.Tables;
 using ShardForge.Node;
 using ShardForge.Sql;
@@ -15,6 +16,9 @@ namespace ShardForge.Hosting;
 /// <summary>Registers a node for dependency injection in an application built on <c>Microsoft.Extensions.Hosting</c>.</summary>
 public static class ShardForgeServiceCollectionExtensions
 {
+    internal static ServiceDescriptor DataSourceOfNode { get; } =
+        ServiceDescriptor.Singleton<DbDataSource>(static provider => provider.GetRequiredService<ShardForgeDataSource>());
+
     /// <summary>
     /// Registers one node: <see cref="ShardForgeCluster"/>, <see cref="ITransactionalStore"/>, <see cref="IKeyValueStore"/> and
     /// <see cref="ShardForgeDataSource"/> as singletons, opened and stopped with the host. The data source is also the
@@ -34,7 +38,7 @@ public static class ShardForgeServiceCollectionExtensions
         this IServiceCollection services, ShardForgeConfig config, ShardForgeHostingOptions? options = null)
     {
         ArgumentNullException.ThrowIfNull(config);
-        return services.AddShardForge(_ => config, options);
+        return services.AddShardForge(_ => config, options).AddSingleton(new ClusterNameInCode(config.ClusterName));
     }
 
     /// <summary>
@@ -109,18 +113,17 @@ public static class ShardForgeServiceCollectionExtensions
     /// </summary>
     /// <typeparam name="TService">The service. Each term gets a new instance, in a service scope of its own.</typeparam>
     /// <param name="services">The application's services.</param>
-    /// <param name="name">The name under which the copies elect a leader, and which the cluster's status shows. Give one: the default is
-    /// the type's name with its namespace, so two releases that differ in either would each run the service.</param>
+    /// <param name="name">The name under which the copies elect a leader, and which the cluster's status shows. Keep it across
+    /// releases.</param>
     /// <returns><paramref name="services"/>.</returns>
     /// <remarks>An exception never stops the host. A service that keeps failing makes the cluster <c>Degraded</c>.</remarks>
     /// <example><code>builder.Services.AddShardForgeLeaderService&lt;InvoiceSender&gt;("invoices");</code></example>
     public static IServiceCollection AddShardForgeLeaderService<
         [DynamicallyAccessedMembers(DynamicallyAccessedMemberTypes.PublicConstructors)] TService>(
-        this IServiceCollection services, string? name = null)
+        this IServiceCollection services, string name)
         where TService : class, IHostedService
     {
         ArgumentNullException.ThrowIfNull(services);
-        name ??= typeof(TService).ToString();
         ArgumentException.ThrowIfNullOrEmpty(name);
         return services.AddSingleton<IHostedService>(provider =>
             new LeaderHostedService(provider, name, static scoped => ActivatorUtilities.CreateInstance<TService>(scoped)));
@@ -133,7 +136,7 @@ public static class ShardForgeServiceCollectionExtensions
         services.AddSingleton<IKeyValueStore>(ResolveDisposable);
         services.AddSingleton<ITransactionalStore>(ResolveDisposable);
         services.AddSingleton(static provider => provider.GetRequiredService<ShardForgeCluster>().Sql);
-        services.TryAddSingleton<DbDataSource>(static provider => provider.GetRequiredService<ShardForgeDataSource>());
+        services.TryAdd(DataSourceOfNode);
 
         // A container disposes whatever a factory returns, which must not stop a node that it was given.
         static ShardForgeCluster ResolveDisposable(IServiceProvider provider)

@@ -77,6 +77,9 @@ internal static class FeatureLevels
     /// <summary>Purges that erase the copies of rows too (R264). It is enough that all nodes support this.</summary>
     public const int PurgedCopies = Release07;
 
+    /// <summary>A stored mark: no host of a cluster that was formed at this level has replaced the database of its string.</summary>
+    public const int KeptConnectionStrings = Release07;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release07;
 

@@ -65,6 +65,8 @@ internal sealed class PostgresPeer : IDisposable
     public void DumpAsText(string database, string file, params string[] options) =>
         Run("pg_dump", [.. _client, .. options, "-f", file, database]);
 
+    public void DumpRoles(string file) => Run("pg_dumpall", [.. _client, "--roles-only", "--no-role-passwords", "-f", file]);
+
     public void Restore(string database) => Run("pg_restore", [.. _client, "-d", database, DumpFile]);
 
     public void Dispose()

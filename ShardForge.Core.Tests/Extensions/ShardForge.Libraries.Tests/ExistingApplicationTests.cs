@@ -35,18 +35,29 @@ public sealed class ExistingApplicationTests
     {
         using PostgresPeer postgres = PostgresPeer.TryStart("listen_addresses=127.0.0.1", "fsync=off")
             ?? throw new IgnoreException("PostgreSQL is not installed; see .ci/postgres.");
-        string old = $"--ConnectionStrings:Site=Host=127.0.0.1;Port={postgres.Port};Username=bench;Database=postgres;Max Auto Prepare=9";
+        string server = $"Host=127.0.0.1;Port={postgres.Port}";
+        await QueryAsync($"{server};Username=bench;Database=postgres", "create role app login", "create database site owner app");
+        string old = $"--ConnectionStrings:Site={server};Username=app;Database=site;Max Auto Prepare=9";
         Running site = StartSite(0, old, "--Release=first", "--Tenant=first");
         await GetAsync(0, "register/ada");
         await UntilAsync(0, "2 users, 1 greetings");
         await site.StopAsync();
 
-        string dump = Path.ChangeExtension(postgres.DumpFile, "sql");
-        postgres.DumpAsText("postgres", dump, "--no-owner", "--no-privileges");
+        await QueryAsync($"{server};Username=bench;Database=site", "create table orders as select 7 as tenant union select 8",
+            "alter table orders enable row level security", "create policy own on orders using (tenant = 7)",
+            "grant select on orders to app");
+        string roles = Path.ChangeExtension(postgres.DumpFile, "roles"), dump = Path.ChangeExtension(postgres.DumpFile, "sql");
+        postgres.DumpRoles(roles);
+        postgres.DumpAsText("site", dump);
         Running serve = Start("ShardForge.Cli", "serve", "--data", DataOf(0), "--postgres", "127.0.0.1:0");
         await WaitAsync("the node serves", () => Task.FromResult(serve.Output.Contains("Ready.", StringComparison.Ordinal)));
-        Running load = Start("ShardForge.Cli", "sql", "--file", dump, "--data", DataOf(0));
-        Assert.That(await load.WaitAsync(), Is.Zero, () => load.Output);
+        string[][] steps = [["--file", roles], ["create database site owner app"], ["--file", dump, "--database", "site"]];
+        foreach (string[] step in steps)
+        {
+            Running load = Start("ShardForge.Cli", ["sql", .. step, "--data", DataOf(0)]);
+            Assert.That(await load.WaitAsync(), Is.Zero, () => load.Output);
+        }
+
         await serve.StopAsync();
 
         site = StartCopy(0, old, "--Release=second", "--Tenant=second");
@@ -54,6 +65,7 @@ public sealed class ExistingApplicationTests
         await UntilAsync(0, "4 users, 2 greetings");
         string stored = await GetAsync(0, "string");
         Assert.That(stored, Does.Contain("max auto prepare=9").And.Not.Contain("Password"));
+        Assert.That(await QueryAsync(stored, "select user || sum(tenant) from orders"), Is.EqualTo("app7"));
         Assert.That(site.Output, Does.Contain("ShardForge.Node["), "the node logs through the host");
         site.Dispose();
 
@@ -80,7 +92,8 @@ public sealed class ExistingApplicationTests
     public async Task Three_empty_copies_migrate_and_seed_at_once()
     {
         Running[] copies = [.. Enumerable.Range(0, 3)
-            .Select(copy => StartCopy(copy, "--Release=first", "--Tenant=first", $"--ShardForge:StorageNodes={List}"))];
+            .Select(copy => StartCopy(copy, "--Release=first", "--Tenant=first", $"--ShardForge:StorageNodes={List}",
+                "--ConnectionStrings:Site=Host=old;Username=app;Database=site"))];
         await Task.WhenAll(Enumerable.Range(0, 3).Select(copy => GetAsync(copy, $"register/user{copy}")));
         await Task.WhenAll(Enumerable.Range(0, 3).Select(copy => UntilAsync(copy, "4 users, 3 greetings")));
 
@@ -101,6 +114,20 @@ public sealed class ExistingApplicationTests
         Assert.That(await GetAsync(1, "string"), Is.EqualTo(stored));
         await using NpgsqlConnection outsider = new(stored);
         await Assert.ThatAsync(() => outsider.OpenAsync(), Throws.Exception.With.Message.Contains("several ShardForge clusters"));
+    }
+
+    private static async Task<object?> QueryAsync(string connectionString, params string[] statements)
+    {
+        await using NpgsqlConnection connection = new($"{connectionString};Pooling=false");
+        await connection.OpenAsync();
+        object? last = null;
+        foreach (string statement in statements)
+        {
+            await using NpgsqlCommand command = new(statement, connection);
+            last = await command.ExecuteScalarAsync();
+        }
+
+        return last;
     }
 
     private string DataOf(int copy) => Path.Combine(_folder, $"data{copy}");

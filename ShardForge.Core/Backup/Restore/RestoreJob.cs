@@ -67,6 +67,8 @@ internal sealed class RestoreJob(StoreClient client, IRestoredCatalog sql, IObje
         // Incremental backups and the archive replace and delete keys, so the number of writes is not the number of keys.
         (long keys, long bytes) = !isResumed && !writer.HasDeletes && reader.HasEachKeyOnce ? (writer.Keys, writer.Bytes)
             : await CountAsync(scope, cancellationToken).ConfigureAwait(false);
+        if (HasSql && !options.IsPartOfSql && reader.FeatureLevel is null or < Metadata.FeatureLevels.KeptConnectionStrings)
+            await new DefaultDatabaseNote(client).MarkOldAsync(cancellationToken).ConfigureAwait(false);
         await sql.WithLocksAsync(() => _record.ReplaceAsync(
             note, note with { IsEnded = true }, HasSql ? (transaction, token) => sql.PublishAsync(transaction, note.Moves, token) : null,
             cancellationToken), cancellationToken).ConfigureAwait(false);

@@ -1,4 +1,3 @@
-using System.Data.Common;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Primitives;
 
@@ -10,25 +9,16 @@ internal sealed class ConnectionStringSource(HostedDatabase host, string name, s
 {
     private const string Section = "ConnectionStrings";
 
-    // The options of Npgsql that do not say where the server is or how to log in.
-    private static readonly HashSet<string> s_keptOptions = new(StringComparer.OrdinalIgnoreCase)
-    {
-        "Pooling", "MinimumPoolSize", "MinPoolSize", "MaximumPoolSize", "MaxPoolSize", "ConnectionIdleLifetime",
-        "ConnectionPruningInterval", "ConnectionLifetime", "CommandTimeout", "CancellationTimeout", "ApplicationName", "SearchPath",
-        "Timezone", "Options", "Enlist", "IncludeErrorDetail", "IncludeFailedBatchedCommand", "LogParameters", "MaxAutoPrepare",
-        "AutoPrepareMinUsages", "NoResetOnClose", "ArrayNullabilityMode", "LoadTableComposites", "ReadBufferSize", "WriteBufferSize",
-    };
-
     private (bool IsSet, string? Value) _assigned;
 
-    public string Name => name;
+    /// <summary>Whether the call has named the database, so that the one of the replaced string does not count.</summary>
+    public bool IsDatabaseGiven => database is not null;
 
-    /// <summary>The database, or null for the default one.</summary>
-    public string? Database => database;
+    public HostedLogin Login => field ??= ReadLogin();
 
     public string Key { get; } = ConfigurationPath.Combine(Section, name);
 
-    public string Value => field ??= host.ConnectionStringOf(database) + FindOptions();
+    public string Value => field ??= host.ConnectionStringOf(Login);
 
     public IConfigurationProvider Build(IConfigurationBuilder builder) => this;
 
@@ -59,27 +49,22 @@ internal sealed class ConnectionStringSource(HostedDatabase host, string name, s
         // There is nothing to read.
     }
 
-    /// <summary>Returns the client's options in the string that this one replaces, such as <c>;Search Path=shop</c>.</summary>
-    private string FindOptions()
+    /// <summary>Reads the string that this one replaces, as the other sources have it now.</summary>
+    /// <exception cref="ConfigurationException">That string is malformed.</exception>
+    public HostedLogin ReadLogin()
     {
         string? replaced = null;
         foreach (IConfigurationProvider other in (host.Configuration as IConfigurationRoot)?.Providers ?? [])
             replaced = other is not ConnectionStringSource && other.TryGet(Key, out string? value) ? value : replaced;
         try
         {
-            DbConnectionStringBuilder options = new() { ConnectionString = replaced };
-            foreach (string key in options.Keys.Cast<string>().ToArray())
-            {
-                if (!s_keptOptions.Contains(key.Replace(" ", "", StringComparison.Ordinal)))
-                    options.Remove(key);
-            }
-
-            return options.Count == 0 ? "" : $";{options.ConnectionString}";
+            HostedLogin login = HostedLogin.Parse(replaced);
+            return login with { Database = database ?? login.Database };
         }
-        catch (ArgumentException)
+        catch (ArgumentException error)
         {
-            // It is a placeholder or a URL.
-            return "";
+            throw new ConfigurationException(Key, $"{Key} is malformed, so its role and its database are not known: {error.Message} "
+                + "Correct it, or remove it to be the superuser in the default database.", error);
         }
     }
 }

@@ -5,8 +5,10 @@ using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using ShardForge.Common;
-using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
 using ShardForge.Sql.PgWire;
+using ShardForge.Sql.PgWire.Login;
+using ShardForge.Sql.Session;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Hosting.Connections;
@@ -16,20 +18,22 @@ namespace ShardForge.Hosting.Connections;
 /// The socket opens when a string is first read, and the node at the first connection. So a tool that only builds the host, as
 /// <c>dotnet ef migrations add</c> does, opens no data directory.
 /// </remarks>
-internal sealed partial class HostedDatabase(Func<IConfiguration> configuration, string application)
+internal sealed partial class HostedDatabase(Func<IConfiguration> configuration, IHostEnvironment environment)
     : ISharedSocketOwner, IAsyncDisposable, IDisposable
 {
-    private const string DefaultDatabase = "postgres";
+    private const string NameSetting = $"{ShardForgeConfigurationExtensions.DefaultSection}:{nameof(ShardForgeConfig.ClusterName)}";
     private const string DirectorySetting =
         $"{ShardForgeConfigurationExtensions.DefaultSection}:{nameof(ShardForgeConfig.SocketDirectory)}";
 
     private readonly EarlyLoggers _loggers = new();
     private readonly Lock _gate = new(), _binding = new(), _opening = new();
-    private volatile ConnectionStringSource[] _sources = [];
+    private readonly SemaphoreSlim _preparing = new(1);
+    private volatile ConnectionStringSource[] _sources = [], _prepared = [];
     private volatile IServiceProvider? _services;
     private volatile ShardForgeCluster? _own, _node;
     private (string Directory, int Port, SharedSocket Socket)? _address;
     private Task<PostgresListener>? _listener;
+    private string? _clusterNameInCode;
     private bool _isRegistered, _opensNode, _isClosed;
 
     public IConfiguration Configuration => configuration();
@@ -45,12 +49,38 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
         return source;
     }
 
+    /// <summary>Returns the database of a cache or consumer that names none, or null for that of the node's data source.</summary>
+    /// <exception cref="ConfigurationException">The strings name several databases.</exception>
+    public string? FindDatabaseOf(string table) =>
+        _sources.Where(static each => !each.IsDatabaseGiven).DistinctBy(static each => each.Login.Database, StringComparer.Ordinal)
+            .ToArray() switch
+        {
+            [] => null,
+            [var only] => only.Login.Database,
+            [var first, var second, ..] => throw new ConfigurationException(nameof(TableConsumerOptions.Database),
+                $"{first.Key} and {second.Key} name different databases. Set Database in the options of the cache or consumer of {table}."),
+        };
+
     /// <summary>Registers a node, unless the application has done so itself.</summary>
     public void Register(IServiceCollection services, ShardForgeHostingOptions? options)
     {
-        if (_isRegistered)
-            return;
+        if (!_isRegistered)
+            RegisterNode(services, options);
+
+        // The node's data source is the superuser's in the default database. It must not stand in for the one that the application
+        // registers for its string with TryAdd, as AddNpgsqlDataSource does.
+        if (Array.Exists(_sources, static each => each.ReadLogin() is var login
+            && (login.Role is not null || (login.Database is not null && !each.IsDatabaseGiven))))
+        {
+            services.Remove(ShardForgeServiceCollectionExtensions.DataSourceOfNode);
+        }
+    }
+
+    private void RegisterNode(IServiceCollection services, ShardForgeHostingOptions? options)
+    {
         (_isRegistered, _opensNode) = (true, services.All(static service => service.ServiceType != typeof(ShardForgeCluster)));
+        _clusterNameInCode = (services.LastOrDefault(static service => service.ServiceType == typeof(ClusterNameInCode))
+            ?.ImplementationInstance as ClusterNameInCode)?.Name;
         if (_opensNode)
         {
             _ = Configuration.GetShardForgeConfig();
@@ -78,12 +108,16 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
         _services = services;
         if (Bind().Directory is var used && used != FindDirectory())
         {
-            throw new ConfigurationException(DirectorySetting, $"{DirectorySetting} was set after a connection string with {used} had "
+            throw Refuse(DirectorySetting, $"{DirectorySetting} or {NameSetting} was set after a connection string with {used} had "
                 + "been read. Add its configuration source before the string is read.");
         }
 
-        foreach (ConnectionStringSource source in _sources.Where(each => Configuration[each.Key] != each.Value))
-            LogOverridden(Logger, source.Name);
+        if (Array.Find(_sources, each => Configuration[each.Key] != each.Value) is { Key: var key })
+        {
+            throw Refuse(key, $"{key} is overridden by a later source of the configuration, so the application would write to another "
+                + "server than its node. Call AddShardForge after adding the other sources, or take the string out of that source.");
+        }
+
         if (_own is null && _opensNode && Configuration.GetShardForgeConfig().Postgres is null)
             return;
         try
@@ -98,10 +132,18 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
     }
 
     /// <exception cref="ConfigurationException">The socket's directory cannot be used.</exception>
-    public string ConnectionStringOf(string? database)
+    public string ConnectionStringOf(HostedLogin login)
     {
         (string directory, int port) = Bind();
-        return PrivateListener.ConnectionStringOf(directory, port, database ?? DefaultDatabase);
+        return PrivateListener.ConnectionStringOf(directory, port, login.Database ?? DatabaseImage.Alias, login.Role) + login.Options;
+    }
+
+    /// <summary>Creates what the strings name, when the host starts and its node serves.</summary>
+    /// <exception cref="ConfigurationException">A string does not lead to the application's data.</exception>
+    public async Task StartAsync(ShardForgeCluster node, CancellationToken cancellationToken)
+    {
+        await PrepareAsync(node, cancellationToken).ConfigureAwait(false);
+        await new DatabaseSetup(node, cancellationToken).CheckOldRolesAsync(_sources).ConfigureAwait(false);
     }
 
     public void Serve(Socket client) => _ = ServeAsync(client);
@@ -134,6 +176,7 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
         if (_own is { } own)
             await own.DisposeAsync().ConfigureAwait(false);
         _loggers.Dispose();
+        _preparing.Dispose();
     }
 
     public void Dispose() => Blocking.Run(async () =>
@@ -142,8 +185,24 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
         return true;
     });
 
-    private string FindDirectory() => Configuration[DirectorySetting] is { Length: > 0 } given
-        ? Path.TrimEndingDirectorySeparator(Path.GetFullPath(given)) : SocketAddresses.DirectoryOf(application);
+    // Nobody can dispose a host whose build has failed.
+    private ConfigurationException Refuse(string setting, string message)
+    {
+        Dispose();
+        return new ConfigurationException(setting, message);
+    }
+
+    private string FindDirectory()
+    {
+        if (Configuration[DirectorySetting] is not { Length: > 0 } given)
+        {
+            return SocketAddresses.DirectoryOf(
+                environment.ApplicationName ?? "", _clusterNameInCode ?? Configuration[NameSetting], environment.EnvironmentName);
+        }
+
+        SettingText.RefuseDoubtfulPath(DirectorySetting, given, Directory.Exists);
+        return Path.TrimEndingDirectorySeparator(Path.GetFullPath(given));
+    }
 
     private (string Directory, int Port) Bind()
     {
@@ -211,49 +270,57 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
     private PostgresListener OpenListener()
     {
         ShardForgeCluster node = FindNode();
+        return node.Listeners.Private.Share(Bind().Directory, (request, engine, token) => AdmitAsync(node, request, engine, token));
+    }
+
+    private async Task AdmitAsync(ShardForgeCluster node, StartupRequest request, SqlEngine engine, CancellationToken cancellationToken)
+    {
+        try
+        {
+            await PrepareAsync(node, cancellationToken).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is ConfigurationException or DbException)
+        {
+            // Every login is refused, and not with 3D000, after which Entity Framework Core would create the database itself.
+            throw new SqlException(error is DbException ? SqlState.CannotConnectNow : SqlState.InvalidAuthorization, error.Message);
+        }
 
         // A test's own database takes the place of all the application's.
-        return node.LentDatabase is { } lent
-            ? node.Listeners.Private.Share(Bind().Directory, static _ => Task.CompletedTask,
-                asked => Array.Exists(_sources, each => asked == (each.Database ?? DefaultDatabase)) ? lent : asked)
-            : node.Listeners.Private.Share(Bind().Directory, token => CreateDatabasesAsync(node.Sql, token), redirect: null);
+        if (node.LentDatabase is { } lent
+            && Array.Exists(_sources, each => request.Database == (each.Login.Database ?? DatabaseImage.Alias)))
+        {
+            request.Database = lent;
+        }
+
+        if (Array.Find(_sources, each => each.Login.Role == request.User) is { Key: var key }
+            && (await engine.Catalogs.ReadLatestAsync(engine.Client, cancellationToken).ConfigureAwait(false)).Security.Find(request.User)
+                is null)
+        {
+            throw new SqlException(SqlState.InvalidAuthorization, $"role \"{request.User}\" does not exist")
+            {
+                Hint = $"Create the role and grant it its privileges, or take Username out of {key} to connect as the superuser.",
+            };
+        }
     }
 
-    private async Task CreateDatabasesAsync(ShardForgeDataSource sql, CancellationToken cancellationToken)
+    // Each string is prepared once. A database that is dropped or renamed later, as for a restored copy, must not return empty.
+    private async Task PrepareAsync(ShardForgeCluster node, CancellationToken cancellationToken)
     {
-        foreach (string name in _sources.Select(static source => source.Database).OfType<string>())
+        if (_prepared == _sources)
+            return;
+        await _preparing.WaitAsync(cancellationToken).ConfigureAwait(false);
+        try
         {
-            try
-            {
-                if (!await ExistsAsync(name).ConfigureAwait(false))
-                    await RunAsync($"create database {Identifiers.Quote(name)}").ConfigureAwait(false);
-            }
-            catch (DbException error)
-            {
-                // All copies try at once.
-                if (!await ExistsAsync(name).ConfigureAwait(false))
-                    throw new SqlException(SqlState.CannotConnectNow, $"database \"{name}\" could not be created: {error.Message}");
-            }
+            ConnectionStringSource[] sources = _sources;
+            if (sources[_prepared.Length..] is [_, ..] added)
+                await new DatabaseSetup(node, cancellationToken).RunAsync(added).ConfigureAwait(false);
+            _prepared = sources;
         }
-
-        async Task<bool> ExistsAsync(string name) =>
-            await RunAsync("select 1 from pg_database where datname = @name", name).ConfigureAwait(false) is not null;
-
-        async Task<object?> RunAsync(string text, string? name = null)
+        finally
         {
-            ShardForgeCommand command = sql.CreateCommand(text);
-            await using (command.ConfigureAwait(false))
-            {
-                if (name is not null)
-                    command.Parameters.AddWithValue("name", name);
-                return await command.ExecuteScalarAsync(cancellationToken).ConfigureAwait(false);
-            }
+            _preparing.Release();
         }
     }
-
-    [LoggerMessage(EventId = 1210, Level = LogLevel.Warning,
-        Message = "ConnectionStrings:{Name} is overridden, and does not lead to the node. Call AddShardForge after adding other sources")]
-    private static partial void LogOverridden(ILogger logger, string name);
 
     [LoggerMessage(EventId = 1211, Level = LogLevel.Warning,
         Message = "The node could not be opened when the host was built. The first connection and the start of the host try again")]
@@ -262,3 +329,6 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
     [LoggerMessage(EventId = 1212, Level = LogLevel.Error, Message = "The socket of the connection string has failed; retrying")]
     private static partial void LogSocketFailed(ILogger logger, Exception error);
 }
+
+/// <summary>The <see cref="ShardForgeConfig.ClusterName"/> of a node whose settings are given in code.</summary>
+internal sealed record ClusterNameInCode(string Name);

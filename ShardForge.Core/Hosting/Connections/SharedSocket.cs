@@ -43,6 +43,7 @@ internal sealed class SharedSocket : IDisposable
     private readonly string _directory, _path, _inboxPath, _lockPath, _inboxPattern;
     private readonly ISharedSocketOwner _owner;
     private readonly Thread _thread;
+    private readonly Socket? _mark;
     private Socket _listener = null!, _inbox = null!;
     private DateTime _boundAt;
     private volatile bool _isStopped;
@@ -66,6 +67,7 @@ internal sealed class SharedSocket : IDisposable
             }
         }
 
+        _mark = ProcessMark.TrySet(_path);
         _thread = new Thread(Run) { IsBackground = true, Name = "ShardForge socket" };
         _thread.UnsafeStart();
     }
@@ -102,6 +104,7 @@ internal sealed class SharedSocket : IDisposable
         {
             Close(_inbox);
             Close(_listener);
+            _mark?.Dispose();
         }
     }
 
@@ -294,7 +297,11 @@ internal sealed class SharedSocket : IDisposable
             others.Add((inbox, ClusterOf(inbox)));
         }
 
-        RouteOutsider(client, others, mayBeCopy: process == 0);
+        // A copy whose inbox was deleted may be of another deployment, so it has to come again when it has a new one.
+        if (process != 0 && ProcessMark.IsSet(_path, process))
+            _ = LoginRefusal.SendAsync(client, new SqlException(SqlState.CannotConnectNow, "the database system is starting up"));
+        else
+            RouteOutsider(client, others, mayBeCopy: process == 0);
     }
 
     private void RouteOutsider(Socket client, List<(string Inbox, string? Cluster)> others, bool mayBeCopy)

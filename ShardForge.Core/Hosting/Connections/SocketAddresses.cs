@@ -1,5 +1,6 @@
 using System.Security.Cryptography;
 using System.Text;
+using Microsoft.Extensions.Hosting;
 using ShardForge.Sql.PgWire;
 
 namespace ShardForge.Hosting.Connections;
@@ -14,16 +15,28 @@ internal static class SocketAddresses
     private static readonly Lock s_gate = new();
 
     /// <summary>
-    /// Returns the default directory. It depends on no user, variable or data directory, because those differ between copies.
+    /// Returns the default directory, such as <c>/tmp/shardforge.Shop+orders@staging</c>. It names the deployment, and leaves out a default
+    /// cluster name and the environment Production. It depends on no user or data directory, because those differ between copies.
     /// </summary>
-    public static string DirectoryOf(string application)
+    public static string DirectoryOf(string application, string? cluster, string? environment)
     {
-        string name = string.Concat(application.Where(static each => char.IsAsciiLetterOrDigit(each) || each is '.' or '-' or '_')
-            .Take(NameLengthMax));
-        if (name != application)
-            name += $"-{Convert.ToHexStringLower(SHA256.HashData(Encoding.UTF8.GetBytes(application)), 0, HashBytes)}";
+        List<(string Sign, string Text)> parts = [("", application)];
+        if (cluster is not (null or ShardForgeConfig.DefaultClusterName))
+            parts.Add(("+", cluster));
+        if (environment is { Length: > 0 } && !environment.Equals(Environments.Production, StringComparison.OrdinalIgnoreCase))
+            parts.Add(("@", environment.ToLowerInvariant()));
+        string name = string.Concat(parts.SelectMany(static part => part.Sign + Clean(part.Text)).Take(NameLengthMax));
+        if (name != string.Concat(parts.Select(static part => part.Sign + part.Text)))
+        {
+            byte[] whole = Encoding.UTF8.GetBytes(string.Join('\0', parts.Select(static part => part.Sign + part.Text)));
+            name += $"-{Convert.ToHexStringLower(SHA256.HashData(whole), 0, HashBytes)}";
+        }
+
         return Path.Combine(OperatingSystem.IsWindows() ? Environment.GetFolderPath(Environment.SpecialFolder.CommonApplicationData)
             : "/tmp", $"shardforge.{name}");
+
+        static string Clean(string text) =>
+            string.Concat(text.Where(static each => char.IsAsciiLetterOrDigit(each) || each is '.' or '-' or '_'));
     }
 
     /// <summary>

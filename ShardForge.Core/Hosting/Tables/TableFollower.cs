@@ -1,4 +1,6 @@
+using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
+using ShardForge.Hosting.Connections;
 using ShardForge.Node.Services;
 using ShardForge.Sql;
 using ShardForge.Sql.AdoNet.Feed;
@@ -13,11 +15,21 @@ internal abstract partial class TableFollower(IServiceProvider provider, string 
     // A migration may need a moment to create the table, or to replace it.
     private static readonly TimeSpan s_look = TimeSpan.FromMilliseconds(250), s_quietWait = TimeSpan.FromSeconds(5);
 
-    protected ShardForgeDataSource Source => database is null ? Node.Sql : field ??= Node.Sql.ForDatabase(database);
+    private string? _database;
+
+    protected ShardForgeDataSource Source => _database is null ? Node.Sql : field ??= Node.Sql.ForDatabase(_database);
 
     protected virtual WatchOptions Watching => WatchOptions.Default;
 
     protected virtual int BatchSize => 1;
+
+    public override Task StartAsync(CancellationToken cancellationToken)
+    {
+        // A test's own database takes the place of the one in the connection string.
+        string? hosted = database is null ? Provider.GetService<HostedDatabase>()?.FindDatabaseOf(table) : null;
+        _database = database ?? (Provider.GetRequiredService<ShardForgeCluster>().LentDatabase is null ? hosted : null);
+        return base.StartAsync(cancellationToken);
+    }
 
     /// <summary>Handles a set, which may be a progress mark.</summary>
     /// <exception cref="DatabaseRenamedException">The set was left out, because its database has lost its name.</exception>

@@ -3,7 +3,10 @@ namespace ShardForge.Hosting;
 /// <summary>Options for an <see cref="ITableConsumer"/>.</summary>
 public sealed record TableConsumerOptions
 {
-    /// <summary>The table's database, or null, the default, for that of <see cref="ShardForgeCluster.Sql"/>.</summary>
+    /// <summary>
+    /// The table's database. Null, the default, means the <c>Database</c> that <c>builder.AddShardForge(name)</c> keeps from the
+    /// application's connection string, or else that of <see cref="ShardForgeCluster.Sql"/>.
+    /// </summary>
     public string? Database { get; init; }
 
     /// <summary>

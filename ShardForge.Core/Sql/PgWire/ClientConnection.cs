@@ -130,14 +130,14 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             };
         }
 
-        request.Database = context.Redirect?.Invoke(request.Database) ?? request.Database;
-
         // Logins take turns with long statements, so that a flood of them leaves the open sessions their threads.
         await ThreadPoolYield.AsLongWork(LongWork.Logins);
         if (LongWork.OfProcess.HasBacklog && !channel.Reader.HasMore && channel.HasEnded())
             return null;
         if (!await context.IsReadyAsync(either.Token).ConfigureAwait(false))
             throw new SqlException(SqlState.CannotConnectNow, "the database system is starting up");
+        if (context.Admit is { } admit)
+            await admit(request, context.Engine, either.Token).ConfigureAwait(false);
         if (context.RelaysToLeader
             && await SessionRelay.TryOpenAsync(context.Engine, request.Database, channel, either.Token).ConfigureAwait(false) is { } relay)
         {

@@ -25,8 +25,8 @@ internal sealed partial class ListenerContext(
     /// <summary>Whether a session runs on its database's leader. Only for a listener whose clients are trusted.</summary>
     public bool RelaysToLeader { get; init; }
 
-    /// <summary>Returns the database that a client gets in place of the one that it names, or is null.</summary>
-    public Func<string, string>? Redirect { get; init; }
+    /// <summary>What a host does before each login through its connection strings, or null. It may refuse or change the request.</summary>
+    public Func<StartupRequest, SqlEngine, CancellationToken, Task>? Admit { get; init; }
 
     public SqlEngine Engine { get; } = engine;
 
@@ -36,7 +36,7 @@ internal sealed partial class ListenerContext(
         {
             ReadyLimit = ReadyLimit,
             Callers = Callers,
-            Redirect = Redirect,
+            Admit = Admit,
             RelaysToLeader = RelaysToLeader,
         }
         : this;

@@ -4,6 +4,7 @@ using System.Security.Cryptography;
 using System.Text;
 using Microsoft.Extensions.Logging;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.Session;
 
 namespace ShardForge.Sql.PgWire;
@@ -56,12 +57,12 @@ internal sealed class PrivateListener(
 
     public NpgsqlCallers Callers { get; } = new(engine);
 
-    public static string ConnectionStringOf(string host, int port, string database)
+    public static string ConnectionStringOf(string host, int port, string database, string? role = null)
     {
         StringBuilder text = new();
         DbConnectionStringBuilder.AppendKeyValuePair(text, "Host", host);
         DbConnectionStringBuilder.AppendKeyValuePair(text, "Port", $"{port}");
-        DbConnectionStringBuilder.AppendKeyValuePair(text, "Username", Role.Administrator.Name);
+        DbConnectionStringBuilder.AppendKeyValuePair(text, "Username", role ?? Role.Administrator.Name);
         DbConnectionStringBuilder.AppendKeyValuePair(text, "Database", database);
         DbConnectionStringBuilder.AppendKeyValuePair(text, "Timeout", $"{ClientTimeoutSeconds}");
         return text.ToString();
@@ -112,28 +113,21 @@ internal sealed class PrivateListener(
 
     /// <summary>Creates a listener without a socket, for the clients of a host's connection strings. It stops with the node.</summary>
     /// <param name="host">The directory in those strings.</param>
-    /// <param name="prepare">What the first logins wait for, after the cluster.</param>
-    /// <param name="redirect">See <see cref="ListenerContext.Redirect"/>.</param>
-    public PostgresListener Share(string host, Func<CancellationToken, Task> prepare, Func<string, string>? redirect)
+    /// <param name="admit">See <see cref="ListenerContext.Admit"/>.</param>
+    public PostgresListener Share(string host, Func<StartupRequest, SqlEngine, CancellationToken, Task> admit)
     {
         lock (_gate)
         {
             if (_isStopped)
                 throw new ObjectDisposedException("ShardForgeCluster");
             Callers.SharedHost = host;
-            _shared.Add(new PostgresListener(new ListenerContext(CreateOptions(), engine, WaitAsync, logger)
+            _shared.Add(new PostgresListener(new ListenerContext(CreateOptions(), engine, waitUntilReady, logger)
             {
                 ReadyLimit = ReadyLimit,
                 Callers = Callers,
-                Redirect = redirect,
+                Admit = admit,
             }));
             return _shared[^1];
-        }
-
-        async Task WaitAsync(CancellationToken cancellationToken)
-        {
-            await waitUntilReady(cancellationToken).ConfigureAwait(false);
-            await prepare(cancellationToken).ConfigureAwait(false);
         }
     }
 

@@ -27,7 +27,10 @@ internal sealed class ExtensionDefinitions(DdlContext context)
         BuiltInExtension code = BuiltInExtensions.Find(create.Name)
             ?? throw new SqlException(SqlState.FeatureNotSupported, $"extension \"{create.Name}\" is not available");
         RequireVersion(code, create.Version);
-        if (code == ExtensionFunctions.Statements && !context.Evaluation.Server!.User.IsSuperuser)
+
+        // The view hides the statements of other roles. PostgreSQL needs a superuser, which an application that hosts its node is not.
+        if (code == ExtensionFunctions.Statements
+            && !context.Catalog.Security.Owns(context.Evaluation.Server!.User, context.Catalog.Database.Oid))
             throw AccessErrors.Denied($"permission denied to create extension \"{create.Name}\"");
         await context.Store.Client.Context.Features
             .RequireAsync(code.Level, context.Cancellation, $"Extension {code.Name}").ConfigureAwait(false);
