@@ -106,8 +106,9 @@ internal sealed class ServeFlags
             IConfigurationRoot read = new ConfigurationBuilder().AddJsonStream(stream).Build();
             if (!read.GetSection(Section).Exists())
                 throw new FormatException($"It has no section \"{Section}\".");
-            return read.GetChildren().FirstOrDefault(static each => SettingsReader.Node.ContainsKey(each.Key)) is { } outside
-                ? throw new FormatException($"{outside.Key} is in the wrong place. Move it into the section \"{Section}\".") : read;
+            string[] settings = Array.ConvertAll(typeof(ShardForgeConfig).GetProperties(), static each => each.Name);
+            return Array.Find(settings, name => read.GetSection(name).Exists()) is { } outside
+                ? throw new FormatException($"{outside} is in the wrong place. Move it into the section \"{Section}\".") : read;
         }
         catch (Exception error)
             when (error is IOException or UnauthorizedAccessException or FormatException or System.Text.Json.JsonException)
