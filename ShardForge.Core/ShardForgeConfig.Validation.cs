@@ -22,6 +22,7 @@ public sealed partial record ShardForgeConfig
     /// <summary>Throws if a setting is invalid regardless of what the data directory contains.</summary>
     internal void Validate()
     {
+        Require(Enabled, nameof(Enabled), "is false, but a node was asked for. Only builder.AddShardForge(name) works without one");
         CheckName(nameof(ClusterName), ClusterName);
         CheckName(nameof(NodeId), NodeId);
         Require(DataDirectory is null || DataDirectory.Trim().Length > 0, nameof(DataDirectory),

@@ -26,6 +26,12 @@ public sealed partial record ShardForgeConfig
     public ShardForgeConfig() => SettingConverters.RegisterForBinder();
 
     /// <summary>
+    /// Whether the application hosts a node. If the host's configuration has false, <c>builder.AddShardForge(name)</c> does nothing, and
+    /// the application uses the server of its own connection string. No node can be opened with false. Default true.
+    /// </summary>
+    public bool Enabled { get; init; } = true;
+
+    /// <summary>
     /// The name of the cluster, 1 to 128 bytes of UTF-8, fixed when the cluster is formed. Nodes with different names refuse to talk to
     /// each other. Default <c>shardforge</c>.
     /// </summary>

@@ -2,6 +2,8 @@ using System.Collections.Concurrent;
 using System.Data.Common;
 using System.Net;
 using System.Net.Sockets;
+using System.Reflection;
+using System.Reflection.Emit;
 using System.Runtime.Versioning;
 using System.Transactions;
 using Microsoft.Extensions.Configuration;
@@ -334,6 +336,86 @@ public sealed class HostConnectionStringTests
     }
 
     [Test]
+    public async Task A_tool_that_only_builds_the_host_reaches_the_application_that_has_its_directory()
+    {
+        using IHost running = Create().Build();
+        await running.StartAsync();
+        using IHost tool = Create(("ShardForge:SocketDirectory", Sockets + "2")).Build();
+        await QueryAsync(StringOf(tool), "create table t as select 7 as n");
+        Assert.That(await QueryAsync(StringOf(running), "select n from t"), Is.EqualTo(7));
+        await Assert.ThatAsync(() => tool.StartAsync(), Throws.InstanceOf<ConfigurationException>());
+        await running.StopAsync();
+    }
+
+    [Test]
+    public async Task A_test_database_does_not_yield_to_the_application_that_has_the_directory()
+    {
+        using IHost running = Create().Build();
+        await running.StartAsync();
+        await using ShardForgeTestTemplate template = new(static text => QueryAsync(text, "create table t as select 7 as n"));
+        HostApplicationBuilder builder = Create();
+        builder.Services.AddShardForgeTestDatabase(template);
+        using IHost test = builder.Build();
+        Assert.That(await QueryAsync(StringOf(test), "select n from t"), Is.EqualTo(7));
+        await running.StopAsync();
+    }
+
+    [Test]
+    public async Task The_run_that_writes_an_OpenAPI_document_opens_no_directory_and_waits_for_no_peer()
+    {
+        PersistedAssemblyBuilder tool = new(new AssemblyName("GetDocument.Insider"), typeof(object).Assembly);
+        tool.DefineDynamicModule("tool");
+        using MemoryStream image = new();
+        tool.Save(image);
+        Assembly? entry = Assembly.GetEntryAssembly();
+        Assembly.SetEntryAssembly(Assembly.Load(image.ToArray()));
+        try
+        {
+            using IHost host = Create(("ShardForge:StorageNodes", "127.0.0.1:1")).Build();
+            await host.StartAsync();
+            Assert.That(await QueryAsync(StringOf(host), "select 7"), Is.EqualTo(7));
+            Assert.That(Directory.GetFileSystemEntries(_folder), Is.Empty);
+            await host.StopAsync();
+        }
+        finally
+        {
+            Assembly.SetEntryAssembly(entry);
+        }
+    }
+
+    [Test]
+    public async Task A_new_relative_directory_is_hidden_from_git()
+    {
+        using IHost host = Create(("ShardForge:DataDirectory", Path.GetRelativePath(".", Data))).Build();
+        await host.StartAsync();
+        await host.StopAsync();
+        Assume.That(Path.IsPathRooted(Path.GetRelativePath(".", Data)), Is.False, "the folder is on another drive");
+        Assert.That(await File.ReadAllLinesAsync(Path.Combine(Data, ".gitignore")), Is.EqualTo((string[])["*"]));
+    }
+
+    [Test]
+    public async Task A_node_that_is_turned_off_leaves_the_string_alone([Values] bool isOlderBuilder)
+    {
+        (string, string)[] off = [("ShardForge:Enabled", "false"), ("ConnectionStrings:Shop", "Host=old")];
+        using IHost host = !isOlderBuilder ? Create(off).Build() : new HostBuilder()
+            .ConfigureAppConfiguration(sources => sources.AddInMemoryCollection(Settings(off))).UseShardForge("Shop").Build();
+        await host.StartAsync();
+        Assert.That(StringOf(host), Is.EqualTo("Host=old"));
+        Assert.That(Directory.GetFileSystemEntries(_folder), Is.Empty);
+        await host.StopAsync();
+    }
+
+    [Test]
+    public void A_replaced_string_is_logged_without_its_password()
+    {
+        HostApplicationBuilder builder = Create(("ConnectionStrings:Shop", "Host=old;Username=app;Password=secret;Database=shop"));
+        Lines lines = new();
+        builder.Logging.AddProvider(lines);
+        builder.Build().Dispose();
+        Assert.That(lines.All, Has.One.EndsWith("as role app in database shop").And.None.Contains("secret"));
+    }
+
+    [Test]
     public async Task An_older_builder_has_the_string_in_earlier_callbacks_too()
     {
         string? seen = null;
@@ -385,7 +467,7 @@ public sealed class HostConnectionStringTests
     {
         await using ShardForgeCluster other = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = Data });
         using IHost host = Create().Build();
-        await Assert.ThatAsync(() => QueryAsync(StringOf(host), "select 7"), Throws.Exception.With.Message.Contains("ShareDirectory"));
+        await Assert.ThatAsync(() => QueryAsync(StringOf(host), "select 7"), HasState("F0000").And.Message.Contains("ShareDirectory"));
         await Assert.ThatAsync(() => host.StartAsync(), Throws.InstanceOf<ConfigurationException>());
     }
 

@@ -68,6 +68,8 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
         _cluster = _provider.GetRequiredService<ShardForgeCluster>();
         _cluster.Listeners.WaitLongForCluster(false);
         _own = _cluster == _provider.GetRequiredService<OpenedNode>().Node ? _cluster : null;
+        if (_own is not null)
+            _hosted?.Announce(_own);
         IHostApplicationLifetime? lifetime = _provider.GetService<IHostApplicationLifetime>();
         if (_own is { } own && lifetime is not null && !IgnoresExceptions())
         {

@@ -120,6 +120,7 @@ internal static class SettingsReader
     // This table is declared last, because it refers to the others.
     internal static readonly Dictionary<string, Setter<ShardForgeConfig>> Node = new(StringComparer.OrdinalIgnoreCase)
     {
+        [nameof(ShardForgeConfig.Enabled)] = static (config, value) => config with { Enabled = value.Flag() },
         [nameof(ShardForgeConfig.ClusterName)] = static (config, value) => config with { ClusterName = value.Text() },
         [nameof(ShardForgeConfig.NodeId)] = static (config, value) => config with { NodeId = value.Text() },
         [nameof(ShardForgeConfig.DataDirectory)] = static (config, value) =>

@@ -89,8 +89,32 @@ public static class ShardForgeServiceCollectionExtensions
         return services.AddNode(provider => provider.OpenNode(configure(provider)), options);
     }
 
-    internal static ShardForgeCluster OpenNode(this IServiceProvider provider, ShardForgeConfig config) => ShardForgeCluster.Open(
-        WithDefaults(config, provider), NodeEnvironment.Default with { Meters = provider.GetService<IMeterFactory>() });
+    internal static ShardForgeCluster OpenNode(this IServiceProvider provider, ShardForgeConfig config) =>
+        Open(WithDefaults(config, provider), provider.GetService<IMeterFactory>());
+
+    internal static ShardForgeCluster Open(ShardForgeConfig config, IMeterFactory? meters)
+    {
+        config = BuildRun.Reduce(config);
+        bool isNew = !Path.Exists(config.DataDirectory);
+        ShardForgeCluster node = ShardForgeCluster.Open(config, NodeEnvironment.Default with { Meters = meters });
+
+        // A relative directory is in a developer's source tree. One that existed may have other files than the node's.
+        if (isNew && !Path.IsPathRooted(config.DataDirectory) && Directory.Exists(config.DataDirectory))
+            HideFromGit(config.DataDirectory);
+        return node;
+    }
+
+    private static void HideFromGit(string directory)
+    {
+        try
+        {
+            File.WriteAllText(Path.Combine(directory, ".gitignore"), "*\n");
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            // The node does not need the file.
+        }
+    }
 
     internal static IServiceCollection AddNode(
         this IServiceCollection services, Func<IServiceProvider, ShardForgeCluster> open, ShardForgeHostingOptions? options)

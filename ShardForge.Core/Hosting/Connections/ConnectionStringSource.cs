@@ -24,7 +24,7 @@ internal sealed class ConnectionStringSource(HostedDatabase host, string name, s
 
     public bool TryGet(string key, out string? value)
     {
-        bool isOwn = key.Equals(Key, StringComparison.OrdinalIgnoreCase);
+        bool isOwn = key.Equals(Key, StringComparison.OrdinalIgnoreCase) && host.IsEnabled;
         value = !isOwn ? null : _assigned.IsSet ? _assigned.Value : Value;
         return isOwn;
     }
@@ -49,16 +49,21 @@ internal sealed class ConnectionStringSource(HostedDatabase host, string name, s
         // There is nothing to read.
     }
 
-    /// <summary>Reads the string that this one replaces, as the other sources have it now.</summary>
-    /// <exception cref="ConfigurationException">That string is malformed.</exception>
-    public HostedLogin ReadLogin()
+    public string? FindReplaced()
     {
         string? replaced = null;
         foreach (IConfigurationProvider other in (host.Configuration as IConfigurationRoot)?.Providers ?? [])
             replaced = other is not ConnectionStringSource && other.TryGet(Key, out string? value) ? value : replaced;
+        return replaced;
+    }
+
+    /// <summary>Reads the string that this one replaces, as the other sources have it now.</summary>
+    /// <exception cref="ConfigurationException">That string is malformed.</exception>
+    public HostedLogin ReadLogin()
+    {
         try
         {
-            HostedLogin login = HostedLogin.Parse(replaced);
+            HostedLogin login = HostedLogin.Parse(FindReplaced());
             return login with { Database = database ?? login.Database };
         }
         catch (ArgumentException error)

@@ -4,8 +4,10 @@ using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
+using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgWire;
 using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.Session;
@@ -22,8 +24,12 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
     : ISharedSocketOwner, IAsyncDisposable, IDisposable
 {
     private const string NameSetting = $"{ShardForgeConfigurationExtensions.DefaultSection}:{nameof(ShardForgeConfig.ClusterName)}";
+    private const string EnabledSetting = $"{ShardForgeConfigurationExtensions.DefaultSection}:{nameof(ShardForgeConfig.Enabled)}";
     private const string DirectorySetting =
         $"{ShardForgeConfigurationExtensions.DefaultSection}:{nameof(ShardForgeConfig.SocketDirectory)}";
+
+    // PostgreSQL's config_file_error, which drivers do not retry.
+    private const string UnusableSettings = "F0000";
 
     private readonly EarlyLoggers _loggers = new();
     private readonly Lock _gate = new(), _binding = new(), _opening = new();
@@ -33,10 +39,15 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
     private volatile ShardForgeCluster? _own, _node;
     private (string Directory, int Port, SharedSocket Socket)? _address;
     private Task<PostgresListener>? _listener;
+    private LocalPipe? _announcement;
     private string? _clusterNameInCode;
-    private bool _isRegistered, _opensNode, _isClosed;
+    private bool _isRegistered, _opensNode, _isNodeReplaced, _isClosed;
 
     public IConfiguration Configuration => configuration();
+
+    /// <exception cref="ConfigurationException">The setting is neither true nor false.</exception>
+    public bool IsEnabled =>
+        Configuration[EnabledSetting] is null || new SettingsReader.Setting(Configuration.GetSection(EnabledSetting), [], []).Flag();
 
     public Guid? ClusterId => _node?.Node.Metadata.Current?.ClusterId;
 
@@ -64,6 +75,8 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
     /// <summary>Registers a node, unless the application has done so itself.</summary>
     public void Register(IServiceCollection services, ShardForgeHostingOptions? options)
     {
+        if (!IsEnabled)
+            return;
         if (!_isRegistered)
             RegisterNode(services, options);
 
@@ -87,12 +100,16 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
             services.AddNode(OpenOwn, options);
         }
 
+        ServiceDescriptor node = services.Last(static service => service.ServiceType == typeof(ShardForgeCluster));
+
         // A builder has no event for its end, but resolves the host as its last step.
         services.AddSingleton(_ => this);
         if (services.LastOrDefault(static service => service.ServiceType == typeof(IHost)) is { ImplementationFactory: { } create } host)
         {
             services[services.IndexOf(host)] = ServiceDescriptor.Singleton(provider =>
             {
+                // A test's node takes the place of the application's, whose directory may be in use by a developer's own run.
+                _isNodeReplaced = services.LastOrDefault(static service => service.ServiceType == typeof(ShardForgeCluster)) != node;
                 provider.GetRequiredService<HostedDatabase>().Attach(provider);
                 return (IHost)create(provider);
             });
@@ -118,6 +135,8 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
                 + "server than its node. Call AddShardForge after adding the other sources, or take the string out of that source.");
         }
 
+        foreach (ConnectionStringSource source in _sources.Where(static each => each.FindReplaced() is { Length: > 0 }))
+            LogReplaced(Logger, source.Key, source.Login.Role ?? Role.Administrator.Name, source.Login.Database ?? DatabaseImage.Alias);
         if (_own is null && _opensNode && Configuration.GetShardForgeConfig().Postgres is null)
             return;
         try
@@ -146,6 +165,13 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
         await new DatabaseSetup(node, cancellationToken).CheckOldRolesAsync(_sources).ConfigureAwait(false);
     }
 
+    /// <summary>Lets tools reach the node that the started host has opened.</summary>
+    public void Announce(ShardForgeCluster node)
+    {
+        lock (_binding)
+            _announcement ??= DirectoryOwner.TryAnnounce(node, _address!.Value.Socket.Inbox, Logger);
+    }
+
     public void Serve(Socket client) => _ = ServeAsync(client);
 
     public void ReportFault(Exception error) => LogSocketFailed(Logger, error);
@@ -161,6 +187,8 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
             (_isClosed, listener) = (true, _listener);
         }
 
+        if (_announcement is not null)
+            await _announcement.DisposeAsync().ConfigureAwait(false);
         lock (_binding)
             _address?.Socket.Dispose();
         await (listener ?? Task.CompletedTask).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -194,6 +222,8 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
 
     private string FindDirectory()
     {
+        if (BuildRun.IsActive)
+            return SocketAddresses.DirectoryOf(environment.ApplicationName ?? "", cluster: null, BuildRun.Environment);
         if (Configuration[DirectorySetting] is not { Length: > 0 } given)
         {
             return SocketAddresses.DirectoryOf(
@@ -231,8 +261,8 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
         lock (_opening)
         {
             ShardForgeConfig config = Configuration.GetShardForgeConfig();
-            return _node = _own ??= services is null
-                ? ShardForgeCluster.Open(config with { LoggerFactory = _loggers }) : services.OpenNode(config);
+            return _node = _own ??= services is not null ? services.OpenNode(config)
+                : ShardForgeServiceCollectionExtensions.Open(config with { LoggerFactory = _loggers }, meters: null);
         }
     }
 
@@ -240,10 +270,15 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
     private ShardForgeCluster FindNode() => _node = _services?.GetRequiredService<ShardForgeCluster>() ?? (_opensNode
         ? OpenOwn(services: null) : throw new InvalidOperationException("This node opens only when the host has been built."));
 
+    // A host that starts opens its node first, and so fails if the directory is in use.
+    private bool MayBeTool => _opensNode && _node is null && !BuildRun.IsActive && !_isNodeReplaced;
+
     private async Task ServeAsync(Socket client)
     {
         try
         {
+            if (MayBeTool && await DirectoryOwner.TryPassAsync(Configuration.GetShardForgeConfig(), client).ConfigureAwait(false))
+                return;
             Task<PostgresListener> opening;
             lock (_gate)
             {
@@ -263,7 +298,8 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
         {
             await LoginRefusal.SendAsync(client, error is ObjectDisposedException
                 ? new SqlException(SqlState.CannotConnectNow, "the database system is shutting down")
-                : new SqlException(SqlState.CannotConnectNow, $"the node could not be opened: {error.Message}")).ConfigureAwait(false);
+                : new SqlException(error is ShardForgeException { IsTransient: false } ? UnusableSettings : SqlState.CannotConnectNow,
+                    $"the node could not be opened: {error.Message}")).ConfigureAwait(false);
         }
     }
 
@@ -321,6 +357,10 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
             _preparing.Release();
         }
     }
+
+    [LoggerMessage(EventId = 1213, Level = LogLevel.Information,
+        Message = "{Key} leads to this application's node instead of its configured server, as role {Role} in database {Database}")]
+    private static partial void LogReplaced(ILogger logger, string key, string role, string database);
 
     [LoggerMessage(EventId = 1211, Level = LogLevel.Warning,
         Message = "The node could not be opened when the host was built. The first connection and the start of the host try again")]

@@ -72,6 +72,8 @@ internal sealed class SharedSocket : IDisposable
         _thread.UnsafeStart();
     }
 
+    public string Inbox => _inboxPath;
+
     // A cleaner of the temporary directory may delete the files, and a copy that gets no answer binds a new socket.
     private bool IsCurrent => File.GetLastWriteTimeUtc(_path) == _boundAt && File.Exists(_inboxPath);
 
@@ -106,6 +108,16 @@ internal sealed class SharedSocket : IDisposable
             Close(_listener);
             _mark?.Dispose();
         }
+    }
+
+    /// <summary>Gives a client to the process of an inbox, and closes it here if that succeeds.</summary>
+    public static bool TryPassTo(string inbox, Socket client)
+    {
+        using Socket? channel = Connect(inbox);
+        if (channel is null || !TryPass(channel, client))
+            return false;
+        client.Dispose();
+        return true;
     }
 
     private static string IdPathOf(string inbox) => inbox + ".id";
@@ -323,12 +335,11 @@ internal sealed class SharedSocket : IDisposable
         else
         {
             // This process may be a tool that has built the host beside the service, and could not open a node.
-            using Socket? channel = own is null && others.Find(static other => other.Cluster is not null).Inbox is { } inbox
-                ? Connect(inbox) : null;
-            if (channel is not null && TryPass(channel, client))
-                client.Dispose();
-            else
+            if (own is not null || others.Find(static other => other.Cluster is not null).Inbox is not { } inbox
+                || !TryPassTo(inbox, client))
+            {
                 Serve(client);
+            }
         }
     }
 
