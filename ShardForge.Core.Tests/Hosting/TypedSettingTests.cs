@@ -135,7 +135,7 @@ public sealed class TypedSettingTests
     {
         using TestLog log = new();
         ShardForgeConfig config = Read(("ShardCount", "1"), ("StopTimeout", "00:30"), ("OperationTimeout", "00:00:30"),
-            ("HistoryWindow", "00:00"),
+            ("HistoryWindow", "00:00"), ("Durable", "false"),
             ("MaxShardBytes", "1GB"), ("MoveBytesPerSecond", "1GiB"));
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config with { LoggerFactory = log });
         Assert.That(log.With("check the setting"), Has.Count.EqualTo(2));
