@@ -17,7 +17,7 @@ internal sealed class PostgresServer : IDisposable
     private readonly int _port;
     private int _number;
 
-    private PostgresServer(string binaries, bool tellsDetails)
+    private PostgresServer(string binaries, bool tellsDetails, bool isLogical)
     {
         _tellsDetails = tellsDetails;
         _binaries = binaries;
@@ -29,7 +29,8 @@ internal sealed class PostgresServer : IDisposable
         Run(Path.Combine(binaries, "initdb"), "-D", data, "-U", "shardforge", "--auth=trust", "--encoding=UTF8", "--lc-collate=C",
             "--lc-ctype=C.UTF-8", "--no-sync");
         int port = _port = FindPort();
-        string options = $"-p {port} -c fsync=off -c listen_addresses=127.0.0.1 -c unix_socket_directories={_folder} -c timezone=UTC";
+        string options = $"-p {port} -c fsync=off -c listen_addresses=127.0.0.1 -c unix_socket_directories={_folder} -c timezone=UTC"
+            + (isLogical ? " -c wal_level=logical" : "");
         Run(Path.Combine(binaries, "pg_ctl"), "-D", data, "-l", Path.Combine(_folder, "log"), "-o", options, "-w", "start");
         string verbosity = tellsDetails ? "verbose" : "sqlstate";
         string command = $"exec psql -X -q -A -t -h 127.0.0.1 -p {port} -U shardforge -d postgres -v VERBOSITY={verbosity} "
@@ -49,14 +50,17 @@ internal sealed class PostgresServer : IDisposable
     /// <summary>Starts the newest installed PostgreSQL, or the one in the folder that <c>SHARDFORGE_POSTGRES</c> names.</summary>
     /// <returns>The server, or null if PostgreSQL is not installed.</returns>
     /// <param name="tellsDetails">Whether errors include object names and details, in the format of <c>DefinitionAnswers</c>.</param>
-    public static PostgresServer? TryStart(bool tellsDetails = false)
+    /// <param name="isLogical">Whether it can have logical replication slots.</param>
+    public static PostgresServer? TryStart(bool tellsDetails = false, bool isLogical = false)
     {
         const string Installed = "/usr/lib/postgresql";
         string? newest = Environment.GetEnvironmentVariable("SHARDFORGE_POSTGRES") ?? (Directory.Exists(Installed)
             ? Directory.GetDirectories(Installed).OrderDescending(StringComparer.Ordinal).FirstOrDefault() : null);
         return newest is not null && File.Exists(Path.Combine(newest, "bin/initdb"))
-            ? new PostgresServer(Path.Combine(newest, "bin"), tellsDetails) : null;
+            ? new PostgresServer(Path.Combine(newest, "bin"), tellsDetails, isLogical) : null;
     }
+
+    public IPEndPoint EndPoint => new(IPAddress.Loopback, _port);
 
     public string ConnectionString => $"Host=127.0.0.1;Port={_port};Username=shardforge;Database=postgres;Pooling=false;Options=-c jit=off";
 

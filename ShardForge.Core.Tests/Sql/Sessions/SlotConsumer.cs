@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Net;
 using System.Text;
 using ShardForge.Tests.Sql.Wire;
 
@@ -17,10 +18,15 @@ internal sealed class SlotConsumer(RawClient client) : IDisposable
 
     public List<string> Descriptions { get; } = [];
 
-    public static async Task<SlotConsumer> ConnectAsync(ShardForgeCluster node)
+    /// <summary>Whether a change shows the description of its relation, with the OIDs of built-in types, instead of the name.</summary>
+    public bool ShowsColumns { get; set; }
+
+    public static Task<SlotConsumer> ConnectAsync(ShardForgeCluster node) => ConnectAsync(node.PostgresEndPoint!, "postgres");
+
+    public static async Task<SlotConsumer> ConnectAsync(EndPoint server, string database)
     {
-        RawClient client = await RawClient.ConnectAsync(node);
-        await client.SendAsync(RawClient.Message("", "\0\u0003\0\0user\0shardforge\0database\0postgres\0replication\0database\0\0"));
+        RawClient client = await RawClient.ConnectAsync(server);
+        await client.SendAsync(RawClient.Message("", $"\0\u0003\0\0user\0shardforge\0database\0{database}\0replication\0database\0\0"));
         Assert.That(await client.ReadAsync(), Does.EndWith("ZI"));
         return new SlotConsumer(client);
     }
@@ -31,10 +37,10 @@ internal sealed class SlotConsumer(RawClient client) : IDisposable
         return await client.ReadAsync();
     }
 
-    public async Task StartAsync(string publications = "p")
+    public async Task StartAsync(string publications = "p", bool messages = false)
     {
-        await client.SendAsync(
-            RawClient.Query($"START_REPLICATION SLOT s LOGICAL 0/0 (proto_version '1', publication_names '{publications}')"));
+        await client.SendAsync(RawClient.Query("START_REPLICATION SLOT s LOGICAL 0/0 "
+            + $"(proto_version '1', publication_names '{publications}'{(messages ? ", messages 'true'" : "")})"));
         Assert.That(await client.ReadAsync('W'), Does.StartWith("W"));
     }
 
@@ -69,8 +75,12 @@ internal sealed class SlotConsumer(RawClient client) : IDisposable
                     ReadRelation();
                     break;
                 case 'T':
-                    (int count, string options) = ((int)NumberOf(Take(4)), Take(1) == "\0" ? "" : " restart");
+                    (int count, ulong bits) = ((int)NumberOf(Take(4)), NumberOf(Take(1)));
+                    string options = ((bits & 1) == 0 ? "" : " cascade") + ((bits & 2) == 0 ? "" : " restart");
                     changes.Add($"T {string.Join(',', Enumerable.Range(0, count).Select(_ => TakeRelation()).Order())}{options}");
+                    break;
+                case 'M':
+                    changes.Add($"M {_rest[9.._rest.IndexOf('\0', 9)]}");
                     break;
                 case ('I' or 'U' or 'D') and var kind:
                     changes.Add($"{kind} {TakeRelation()} {TakeRow()}{(_rest.Length > 0 ? $" -> {TakeRow()}" : "")}");
@@ -95,7 +105,7 @@ internal sealed class SlotConsumer(RawClient client) : IDisposable
 
     private string TakeRow() => string.Join('|', Enumerable.Range(0, (int)NumberOf(Take(3)[1..])).Select(_ => Take(1) switch
     {
-        "n" => "",
+        "n" => ShowsColumns ? "null" : "",
         "u" => "unchanged",
         _ => Take((int)NumberOf(Take(4))) is var text && text.Length > 20 ? $"({text.Length})" : text,
     }));
@@ -103,8 +113,10 @@ internal sealed class SlotConsumer(RawClient client) : IDisposable
     private void ReadRelation()
     {
         (ulong oid, string schema, string name, string identity) = (NumberOf(Take(4)), TakeName(), TakeName(), Take(1));
-        _relations[oid] = name;
         Descriptions.Add($"{schema}.{name} {identity} " + string.Join(' ', Enumerable.Range(0, (int)NumberOf(Take(2)))
-            .Select(_ => $"{(Take(1) == "\0" ? "" : "*")}{TakeName()}:{unchecked((int)NumberOf(Take(8)[4..]))}")));
+            .Select(_ => $"{(Take(1) == "\0" ? "" : "*")}{TakeName()}{TakeType()}:{unchecked((int)NumberOf(Take(4)))}")));
+        _relations[oid] = ShowsColumns ? $"({Descriptions[^1]})" : name;
+
+        string TakeType() => NumberOf(Take(4)) is < 10_000 and var type && ShowsColumns ? $":{type}" : "";
     }
 }

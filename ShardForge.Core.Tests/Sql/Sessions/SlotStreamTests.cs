@@ -1,3 +1,5 @@
+using System.Collections.Immutable;
+using ShardForge.Sql;
 using ShardForge.Sql.Rows.Feed;
 using ShardForge.Tests.Sql.Wire;
 
@@ -33,12 +35,23 @@ public sealed class SlotStreamTests
             + "alter table b add foreign key (id) references a",
             Net("insert into a values (1); insert into b values (1); insert into c values (1)") + " // "
             + Net("delete from c; delete from b; delete from a"), "I a 1; I b 1; I c 1", "D c 1; D b 1; D a 1"),
-        Case("Identities_restart_only_if_those_of_all_truncated_tables_do", Items + "; create table u (id serial primary key)",
-            "truncate t, u restart identity // truncate t; truncate u restart identity // truncate t restart identity; truncate u",
-            "T t,u restart", "T t,u", "T t,u"),
-        Case("Old_rows_are_fetched_if_the_transaction_asks_for_them_after_its_changes", Items,
-            "update t set name = 'x' where id = 1; delete from t where id = 2; alter table t replica identity full",
-            "U t 1|a -> 1|x; D t 2|b"),
+        Case("Unrecorded_truncates_restart_identities_only_if_all_of_them_do", Items + "; create table u (id serial primary key)",
+            Net("truncate t, u restart identity") + " // " + Net("truncate t; truncate u restart identity") + " // "
+            + Net("truncate t restart identity; truncate u"), "T t,u restart", "T t,u", "T t,u"),
+        Case("Each_truncate_is_in_its_place", Items + "; create table u (id int primary key references t)",
+            "insert into u values (1); truncate u restart identity; insert into u values (2); delete from t where id = 1; "
+            + "truncate t cascade; insert into t values (4, 'd')", "I u 1; T u restart; I u 2; D t 1|; T t,u cascade; I t 4|d"),
+        Case("A_truncated_partition_of_a_root_has_the_deletes_of_its_time", Parts + "; insert into t values (2)",
+            "alter publication p set (publish_via_partition_root) // insert into t values (1); truncate a; insert into t values (1); "
+            + "truncate a; truncate a; delete from b; truncate b", "I t 1; D t 1; I t 1; D t 1; D t 2"),
+        Case("A_change_has_the_columns_and_the_identity_of_its_time", Items,
+            "update t set name = 'x' where id = 1; alter table t replica identity full; delete from t where id = 2; "
+            + "alter table t drop name; insert into t values (4); alter table t rename to u", "U t 1|x; D t 2|b; I t 4"),
+        Case("An_insert_into_partitions_has_the_order_of_its_rows", Parts, "insert into t values (2), (1)", "I b 2; I a 1"),
+        Case("A_moved_row_stays_before_the_one_that_takes_its_key",
+            "create table t (k int primary key) partition by range (k); create table a partition of t for values from (0) to (10); "
+            + "create table b partition of t default; insert into t values (8), (9)", "update t set k = k + 1",
+            "D a 9; U a 8 -> 9; I b 10"),
         Case("Old_rows_are_recorded_once_the_transaction_has_asked_for_them", Items,
             "insert into t values (4, 'd'); alter table t replica identity full; update t set name = 'x' where id = 4; "
             + "update t set name = 'y' where id = 4", "I t 4|d; U t 4|d -> 4|x; U t 4|x -> 4|y"),
@@ -71,6 +84,38 @@ public sealed class SlotStreamTests
             Assert.That(await consumer.ReadTransactionAsync(), Is.EqualTo(transaction));
     }
 
+    // The truncate is hidden from the journal, and the records lose what version 0.6 did not write.
+    [TestCase("update t set name = 'x' where id = 1; delete from t where id = 2", "alter table t replica identity full",
+        "U t 1|a -> 1|x; D t 2|b")]
+    [TestCase("insert into t values (4, 'd')", "alter table t add n int default 5; insert into t values (5, 'e', 6)",
+        "I t 4|d|5; I t 5|e|6")]
+    [TestCase("insert into t values (4, 'd')",
+        "drop publication p; truncate t; create publication p for all tables; insert into t values (5, 'e'); delete from t",
+        "I t 4|d; T t; I t 5|e; D t 5|")]
+    public async Task A_journal_of_version_0_6_is_sent_with_the_final_catalog(string first, string second, string expected)
+    {
+        using SlotConsumer consumer = await StartAsync(Items, "select 1");
+        await using ShardForgeConnection connection = await _node.Cluster.Sql.OpenConnectionAsync();
+        await RunAsync($"begin; {first}");
+        TransactionJournal journal = connection.Session.Transaction.Store!.Journal!;
+        journal.State = journal.State with { Modes = second.Contains("truncate", StringComparison.Ordinal) ? null : journal.State.Modes };
+        await RunAsync(second);
+        journal.State = journal.State with
+        {
+            Pending = ImmutableStack.CreateRange(journal.State.Pending!.Reverse().Where(static record => record.IsOfRow)
+                .Select(static record => record with { Catalog = JournalCatalog.Final })),
+        };
+        await RunAsync("commit");
+        Assert.That(await consumer.ReadTransactionAsync(), Is.EqualTo(expected));
+
+        async Task RunAsync(string text)
+        {
+            await using ShardForgeCommand command = connection.CreateCommand();
+            command.CommandText = text;
+            await command.ExecuteNonQueryAsync();
+        }
+    }
+
     [Test]
     public async Task Two_publications_give_the_actions_of_both_and_the_topmost_relation()
     {
@@ -99,7 +144,8 @@ public sealed class SlotStreamTests
     public async Task The_commits_before_one_that_cannot_be_sent_arrive_before_the_error()
     {
         using SlotConsumer consumer = await StartAsync(Items + "; create publication q for table t with (publish = 'delete')",
-            "delete from t where id = 1 // delete from t where id = 2; alter table t alter id type text", publications: "q");
+            "delete from t where id = 1 // drop publication p, q; delete from t where id = 2; alter table t alter id type text; "
+            + "create publication q for table t with (publish = 'delete')", publications: "q");
         Assert.That(await consumer.ReadTransactionAsync(), Is.EqualTo("D t 1|"));
         Assert.That(await consumer.Client.ReadAsync('E'), Does.Contain("C0A000\0"));
     }

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Net;
 using System.Net.Sockets;
 using System.Text;
 
@@ -12,10 +13,12 @@ internal sealed class RawClient(Socket socket) : IDisposable
     /// <summary>The process id and secret key, in the form that a CancelRequest carries.</summary>
     public string Key { get; private set; } = "";
 
-    public static async Task<RawClient> ConnectAsync(ShardForgeCluster node)
+    public static Task<RawClient> ConnectAsync(ShardForgeCluster node) => ConnectAsync(node.PostgresEndPoint!);
+
+    public static async Task<RawClient> ConnectAsync(EndPoint server)
     {
         Socket socket = new(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp) { NoDelay = true };
-        await socket.ConnectAsync(node.PostgresEndPoint!);
+        await socket.ConnectAsync(server);
         return new RawClient(socket);
     }
 

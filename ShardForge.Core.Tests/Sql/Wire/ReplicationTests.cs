@@ -61,7 +61,8 @@ public sealed class ReplicationTests
         Case("A_new_table_has_its_rows_once", Items,
             "create table n as select 1 a; alter table n replica identity full; update n set a = 2; insert into n values (3) // "
             + "create table o (a int primary key); insert into o values (2), (1); alter table o set (colocation = false); "
-            + "update o set a = 3 where a = 2", "insert n 1; update n 1 -> 2; insert n 3", "insert o 1; insert o 3"),
+            + "update o set a = 3 where a = 2",
+            "insert n 1; update n 1 -> 2; insert n 3", "insert o 2; insert o 1; update o 2 -> 3"),
         Case("A_table_that_is_published_in_the_middle_of_a_transaction_has_net_changes", Items,
             "drop publication p; insert into t values (5, 'e'), (6, 'f'); create publication p for all tables; "
             + "update t set name = 'x' where id = 5; delete from t where id = 6", "insert t 5|x"),
@@ -90,7 +91,7 @@ public sealed class ReplicationTests
             "create table t (id numeric primary key, n int); insert into t values (1.0, 1)",
             "update t set id = 1.00 // update t set n = 2", "update t 1.0| -> 1.00|1", "update t 1.00|2"),
         Case("A_change_is_sent_although_its_transaction_drops_the_identity", Items,
-            "delete from t where id = 1; alter table t replica identity nothing", "delete t 1|a"),
+            "delete from t where id = 1; alter table t replica identity nothing", "delete t 1|"),
         Case("Truncate_comes_before_the_rows_that_follow_it", Items,
             "insert into t values (9, 'z'); truncate t restart identity; insert into t values (1, 'n') // insert into t values (2, 'o')",
             "insert t 9|z; truncate t restart; insert t 1|n", "insert t 2|o"),
@@ -99,9 +100,15 @@ public sealed class ReplicationTests
             + "delete from t where id = 1", "delete t 1|"),
         Case("Writes_in_the_transaction_of_a_move_are_sent_once", Items,
             "delete from t where id = 1; alter table t set (colocation = false); update t set name = 'x' where id = 2; "
-            + "insert into t values (4, 'd')", "delete t 1|; delete t 2|; insert t 2|x; insert t 4|d"),
-        Case("Writes_in_the_transaction_of_a_rewrite_replace_all_rows", Items,
-            "delete from t where id > 1; alter table t alter id type text", "delete t 1|; delete t 2|; delete t 3|; insert t 1|a"),
+            + "insert into t values (4, 'd')", "delete t 1|; update t 2|x; insert t 4|d"),
+        Case("Writes_in_the_transaction_of_a_rewrite_are_sent_as_they_were_made", Items,
+            "delete from t where id > 1; alter table t alter id type text; insert into t values ('d', 'd'); delete from t where id = 'd'",
+            "delete t 2|; delete t 3|; insert t d|d; delete t d|"),
+        Case("Unrecorded_writes_in_the_transaction_of_a_move_are_the_rows_that_differ", Items,
+            Net("delete from t where id = 1; alter table t set (colocation = false); update t set name = 'x' where id = 2; "
+                + "insert into t values (4, 'd')"), "delete t 1|; delete t 2|; insert t 2|x; insert t 4|d"),
+        Case("Unrecorded_writes_in_the_transaction_of_a_rewrite_replace_all_rows", Items,
+            Net("delete from t where id > 1; alter table t alter id type text"), "delete t 1|; delete t 2|; delete t 3|; insert t 1|a"),
         Case("Each_change_has_the_columns_of_its_time", Items,
             "alter table t add n int default 5, add g int generated always as (id) stored // update t set name = 'x' where id = 1 // "
             + "alter table t drop name; alter table t rename to u; update u set n = 6 where id = 1", "update t 1|x|5", "update u 1|6"),
@@ -296,6 +303,24 @@ public sealed class ReplicationTests
         Assert.That((await ReadAllAsync()).Single().Split("; "), Is.EqualTo(ids.Select(static id => $"insert t {id}|(90)")
             .Concat(ids.Where(static id => id[0] < '8').Order(StringComparer.Ordinal).Select(static id => $"delete t {id}|"))
             .Prepend("insert other 1").Append("message last ")));
+    }
+
+    [Test, Category("Slow")]
+    public async Task A_large_transaction_keeps_its_order_across_partitions_truncates_and_a_rollback()
+    {
+        const string Load = "insert into t select i from generate_series(1, 40000) i";
+        await PublishAsync("""
+            create table t (id int primary key, filler text default repeat('x', 200)) partition by hash (id);
+            create table a partition of t for values with (modulus 2, remainder 0);
+            create table b partition of t for values with (modulus 2, remainder 1)
+            """);
+        await _node.ExecuteAsync("alter publication p set (publish = 'insert, truncate', publish_via_partition_root)");
+        await _node.ExecuteAsync($"""
+            begin; savepoint s; {Load}; rollback to s; insert into t values (0); delete from t; truncate t; {Load};
+            alter table t drop filler; truncate t; insert into t values (1); commit
+            """);
+        Assert.That((await ReadAllAsync()).Single().Split("; "), Is.EqualTo((string[])["insert t 0|(200)", "truncate t",
+            .. Enumerable.Range(1, 40_000).Select(static id => $"insert t {id}|(200)"), "truncate t", "insert t 1"]));
     }
 
     [Test, Category("Slow")]

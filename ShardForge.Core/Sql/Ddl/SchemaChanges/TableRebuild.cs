@@ -68,7 +68,7 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
         FilledIndexes? filled = !hasOwnRows && rewrite is null && _work.Job.Filled?.AreFor(wanted) == true ? _work.Job.Filled : null;
         _work.Job.Filled = null;
         if (rewrite is not null)
-            _work.NoteRewrite(old, keepsValues: ReferenceEquals(rewrite, RowRewrite.Unchanged));
+            _work.NoteRewrite(context.Catalog, old, keepsValues: ReferenceEquals(rewrite, RowRewrite.Unchanged));
         Table table = filled?.Table ?? await DrawRangesAsync().ConfigureAwait(false);
         RowConversion conversion = new(context, old, table, rewrite);
         ForeignKeyValidation[] references = FindNewReferences(table);

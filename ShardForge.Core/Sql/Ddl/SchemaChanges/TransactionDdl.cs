@@ -67,8 +67,9 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
     }
 
     /// <summary>Notes that a table gets new storage with the same rows, so that replication learns of other writes (R172).</summary>
-    public void NoteRewrite(Table old, bool keepsValues)
+    public void NoteRewrite(CatalogImage catalog, Table old, bool keepsValues)
     {
+        TransactionJournal.NoteRewrite(store, catalog, old);
         TableMarks.Write(store, old, keepsValues ? TableMark.Moved : TableMark.Converted);
         _rewritten.Add(old.Id);
         if (!IsPrivate(old) && store.Transaction.Writes.View.HasAny(RowSnapshot.RowsOf(old).Keys))

@@ -58,6 +58,9 @@ internal sealed class TruncateRunner(DdlContext context)
 
     private void Empty(List<Table> tables, Truncate truncate)
     {
+        TransactionJournal.AddTruncate(context.Store, context.Catalog, tables,
+            (truncate.IsCascade ? TruncateOptions.Cascade : TruncateOptions.None)
+            | (truncate.RestartsIdentity ? TruncateOptions.RestartIdentity : TruncateOptions.None));
         foreach (Table table in tables)
             Empty(table, truncate.RestartsIdentity);
         context.Change.Finish();

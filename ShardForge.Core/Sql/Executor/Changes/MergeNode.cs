@@ -1,8 +1,10 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Aggregates;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Partitions;
 using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax;
@@ -29,6 +31,10 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
 
     /// <summary>Whether the actions run in the order of the joined rows, which row triggers can observe.</summary>
     public bool KeepsOrder { get; init; }
+
+    /// <summary>Whether no action gives up a unique value, so that a subscriber can apply them in any order.</summary>
+    private bool AreIndependent => !target.Table.Indexes.Any(static index => index.IsExclusion)
+        && steps.All(static step => step.Change is null or InsertNode or PartitionInsertNode or UpdateNode { KeepsUniqueKeys: true });
 
     public override string Describe() => $"Merge on {target.Table.Name}";
 
@@ -97,7 +103,16 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         if (!chosen.TrueForAll(each => !ChangesTarget(each) || changed.Add(each.Row[target.KeySlot].Bytes)))
             throw AffectedTwice();
 
-        foreach ((MergeStep step, List<SqlValue[]> some) in Arrange(open, chosen.FindAll(static each => each.Step.Change is not null)))
+        chosen.RemoveAll(static each => each.Step.Change is null);
+        bool isPublished = !KeepsOrder && TransactionJournal.IsPublished(run.Context.Server?.Catalog, target.Table);
+        if (isPublished && AreIndependent && !run.IsRowByRow)
+        {
+            foreach (List<SqlValue[]> rows in InBatches(await SortRecordsAsync(open, chosen, run, seed).ConfigureAwait(false), run))
+                yield return rows;
+            yield break;
+        }
+
+        foreach ((MergeStep step, List<SqlValue[]> some) in KeepsOrder || isPublished ? InOrder(open, chosen) : InGroups(chosen))
         {
             run.KeepResult(step.Rows, some);
             await foreach (List<SqlValue[]> rows in step.Change!.ReadAsync(run, seed).ConfigureAwait(false))
@@ -105,14 +120,43 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         }
     }
 
-    private IEnumerable<(MergeStep, List<SqlValue[]>)> Arrange(List<SqlValue[]> joined, List<(SqlValue[] Row, MergeStep Step)> chosen)
+    /// <summary>Runs the actions in groups, which saves lock requests, and journals them in the order of the joined rows.</summary>
+    private async ValueTask<List<SqlValue[]>> SortRecordsAsync(
+        List<SqlValue[]> joined, List<(SqlValue[] Row, MergeStep Step)> chosen, StatementRun run, SqlValue[] seed)
     {
-        if (KeepsOrder)
+        using RecordOrder order = TransactionJournal.BeginOrder(run.Transaction, run.Context.Server!.Catalog)!;
+        Dictionary<SqlValue[], int> positions = joined.Index().ToDictionary(static each => each.Item, static each => each.Index);
+        List<SqlValue[]> changed = [];
+        foreach ((MergeStep step, List<SqlValue[]> some) in InGroups(chosen))
         {
-            return joined.Join(chosen, static row => row, static each => each.Row,
-                static (row, each) => (each.Step, (List<SqlValue[]>)[row]));
+            run.KeepResult(step.Rows, some.ToList());
+            await foreach (List<SqlValue[]> rows in step.Change!.ReadAsync(run, seed).ConfigureAwait(false))
+                changed.AddRange(rows);
+            order.Place(some, row => positions[row]);
         }
 
+        order.Release();
+        return changed;
+    }
+
+    // Without triggers, neighbouring rows with the same action are still written together.
+    private List<(MergeStep Step, List<SqlValue[]> Rows)> InOrder(List<SqlValue[]> joined, List<(SqlValue[] Row, MergeStep Step)> chosen)
+    {
+        List<(MergeStep Step, List<SqlValue[]> Rows)> runs = [];
+        foreach ((SqlValue[] row, MergeStep step) in
+            joined.Join(chosen, static row => row, static each => each.Row, static (_, each) => each))
+        {
+            if (!KeepsOrder && runs is [.., var last] && ReferenceEquals(last.Step, step))
+                last.Rows.Add(row);
+            else
+                runs.Add((step, [row]));
+        }
+
+        return runs;
+    }
+
+    private IEnumerable<(MergeStep, List<SqlValue[]>)> InGroups(List<(SqlValue[] Row, MergeStep Step)> chosen)
+    {
         // Run deletes and updates first, because they free unique values that inserts may need.
         return steps.Where(static step => step.Change is not null)
             .OrderBy(static step => Deletes(step) ? 0 : step.IsMatched ? 1 : 2)

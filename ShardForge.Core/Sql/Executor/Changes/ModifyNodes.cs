@@ -34,6 +34,9 @@ internal sealed class UpdateNode(TargetRows found, RowUpdate update) : PlanNode,
 
     public bool ReadsOnlyItsKeys => found.Source is TableScanNode { HasFilter: false } && update.KeepsUniqueKeys && !update.NeedsSnapshot;
 
+    /// <inheritdoc cref="RowUpdate.KeepsUniqueKeys"/>
+    public bool KeepsUniqueKeys => update.KeepsUniqueKeys;
+
     /// <inheritdoc cref="RowUpdate.KeepsReferences"/>
     public bool KeepsReferences => update.KeepsReferences;
 

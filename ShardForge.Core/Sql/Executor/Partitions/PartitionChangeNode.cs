@@ -1,8 +1,10 @@
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Changes.Triggers;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
@@ -86,9 +88,20 @@ internal sealed class RowMover(
                 (row[routing.OidSlot].Integer == oid ? staying : moving).Add(row);
             }
 
+            using RecordOrder? order = some.Length < 2 || moving.Count == 0 ? null
+                : TransactionJournal.BeginOrder(run.Transaction, run.Context.Server?.Catalog);
+            Dictionary<SqlValue[], long>? positions = order is null ? null
+                : some.Index().ToDictionary(static each => each.Item, static each => (long)each.Index);
             moving = await DeleteAsync(deletes[oid], leaf.Target.Table, moving, run, seed).ConfigureAwait(false);
+            order?.Place(moving, row => positions!.GetValueOrDefault(row));
             changed.AddRange(await update.WriteAsync(staying, run, seed).ConfigureAwait(false));
+
+            // A row that stays may have taken a unique value of a later one that moves.
+            bool mayDepend = leaf.Target.Table.Indexes.Any(static index => !index.IsPrimary && (index.IsUnique || index.IsExclusion));
+            order?.Place(staying, row => mayDepend ? some.Length : positions![row]);
             changed.AddRange(await routing.InsertAsync(moving, run, seed).ConfigureAwait(false));
+            order?.Place(moving, row => positions!.GetValueOrDefault(row));
+            order?.Release();
         }
 
         return changed;

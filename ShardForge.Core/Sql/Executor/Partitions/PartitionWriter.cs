@@ -1,6 +1,8 @@
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Ctes;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Partitions;
 using ShardForge.Sql.Rows.Transactions;
@@ -119,14 +121,19 @@ internal sealed record RowRouting(
             rows[i][OrderSlot] = SqlValue.From((long)i);
         List<SqlValue[]> written = new(rows.Count);
         List<SqlValue[]> sorted = KeepsOrder ? rows : [.. rows.OrderBy(row => row[OidSlot].Integer)];
+        using RecordOrder? order =
+            KeepsOrder || rows.Count < 2 ? null : TransactionJournal.BeginOrder(run.Transaction, run.Context.Server?.Catalog);
         for (int first = 0, end = 0; first < sorted.Count; first = end)
         {
             long oid = sorted[first][OidSlot].Integer;
             while (end < sorted.Count && sorted[end][OidSlot].Integer == oid)
                 end++;
-            written.AddRange(await Inserts[oid].WriteAsync(sorted[first..end], run, seed).ConfigureAwait(false));
+            List<SqlValue[]> some = await Inserts[oid].WriteAsync(sorted[first..end], run, seed).ConfigureAwait(false);
+            order?.Place(some, row => row[OrderSlot].Integer);
+            written.AddRange(some);
         }
 
+        order?.Release();
         written.Sort((left, right) => left[OrderSlot].Integer.CompareTo(right[OrderSlot].Integer));
         return written;
     }

@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
@@ -14,22 +15,25 @@ namespace ShardForge.Sql.PgWire.Streaming;
 /// the referencing tables to the referenced ones, and then each table's other steps, the other way round. A large commit is not held in
 /// memory. It is read once for each step that it needs.
 /// </remarks>
-internal sealed class CommitSender(StoreClient client, SlotStream stream, bool sendsMessages, CancellationToken cancellationToken)
+internal sealed class CommitSender(SqlSession session, SlotStream stream, OutputOptions options, CancellationToken cancellationToken)
 {
     private const int CountedMax = 65_536;
 
     private static readonly byte[] s_onlyKey = RowEncoding.Encode(transaction: 0, [], [], []);
 
+    private readonly StoreClient _client = session.Engine.Client;
+    private CatalogImage? _catalog;
     private Timestamp _at;
 
     public async ValueTask SendAsync(PublishedCommit commit)
     {
         _at = commit.Commit.At;
         stream.Output.Open(_at, await CountAsync(commit).ConfigureAwait(false));
+        Use(commit.Now.Catalog);
         if (commit is { BeforeTruncate: not null, Commit.Journal: not null })
             await SendJournalAsync(commit, isBeforeTruncate: true).ConfigureAwait(false);
         if (commit.Truncated.Length > 0)
-            stream.Output.WriteTruncate(commit.Truncated, commit.RestartsIdentity);
+            stream.Output.WriteTruncate(commit.Truncated, commit.RestartsIdentity ? TruncateOptions.RestartIdentity : TruncateOptions.None);
         if (commit.Changes.Count > 0)
             await SendNetAsync(commit.Changes).ConfigureAwait(false);
         if (commit.Commit.Journal is not null)
@@ -42,6 +46,8 @@ internal sealed class CommitSender(StoreClient client, SlotStream stream, bool s
         long room = stream.Output.Positions.RoomBefore(_at), count = 1 + (commit.Commit.Journal?.Held?.Length ?? 0);
         if (room >= ReplicationSlot.Reach - 1)
             return room;
+        if (commit.MayEmptyPartition)
+            return long.MaxValue;
 
         // A net update may become a delete and an insert.
         IAsyncEnumerable<int>? unknown = commit.Commit.Journal is { Held: null } journal
@@ -66,21 +72,89 @@ internal sealed class CommitSender(StoreClient client, SlotStream stream, bool s
         return count;
     }
 
+    /// <summary>Chooses the catalog with which values are formatted.</summary>
+    private void Use(CatalogImage catalog)
+    {
+        if (catalog != _catalog)
+            stream.Output.Context = session.CreateContext(_catalog = catalog);
+    }
+
     private async ValueTask SendJournalAsync(PublishedCommit commit, bool isBeforeTruncate)
     {
         CommitJournal journal = commit.Commit.Journal!;
+        JournalTables tables = new(commit.Before, each => options.Publications.Contains(each.Name));
         await foreach (JournalRecord[] some in journal.ReadAsync(cancellationToken).ConfigureAwait(false))
         {
             foreach (JournalRecord record in some)
             {
-                if (record.Action != JournalAction.Message && commit.Find(record.Key, isBeforeTruncate) is { } table)
-                    await SendAsync(journal, table, record).ConfigureAwait(false);
-                else if (record.Action == JournalAction.Message && sendsMessages && !isBeforeTruncate)
-                    stream.Output.WriteMessage(record.OldKey, Encoding.UTF8.GetString(record.Key), record.New);
+                if (record is { IsOfRow: true, Catalog: JournalCatalog.Final })
+                {
+                    Use(commit.Now.Catalog);
+                    if (commit.Find(record.Key, isBeforeTruncate) is { } table)
+                        await SendAsync(journal, table, record).ConfigureAwait(false);
+                }
+                else if (!isBeforeTruncate)
+                {
+                    await SendAsync(commit, tables, record).ConfigureAwait(false);
+                }
+
                 if (stream.IsFull)
                     await stream.FlushAsync().ConfigureAwait(false);
             }
         }
+    }
+
+    private ValueTask SendAsync(PublishedCommit commit, JournalTables tables, JournalRecord record)
+    {
+        switch (record.Action)
+        {
+            case JournalAction.Catalog:
+                tables.Add(record);
+                return default;
+            case JournalAction.Message:
+                if (options.SendsMessages)
+                    stream.Output.WriteMessage(record.OldKey, Encoding.UTF8.GetString(record.Key), record.New);
+                return default;
+            case JournalAction.Truncate:
+                return SendTruncateAsync(tables, record);
+            default:
+                Use(tables.CatalogOf(record));
+                return tables.Find(record) is { } table && !commit.IsReplaced(table)
+                    ? SendAsync(commit.Commit.Journal!, table, record) : default;
+        }
+    }
+
+    // A partition that is sent as its root cannot be truncated alone, so its rows are deleted. The transaction has not written to their
+    // storage since, and so has committed them there as they were at the truncate.
+    private async ValueTask SendTruncateAsync(JournalTables tables, JournalRecord record)
+    {
+        (JournaledTruncate truncate, CatalogImage catalog) = (JournaledTruncate.Of(record), tables.CatalogOf(record));
+        Use(catalog);
+        List<PublishedRelation> whole = [];
+        List<PublishedTable> partitions = [];
+        foreach (IGrouping<PublishedRelation, PublishedTable> leaves in tables.FindTruncated(record, truncate)
+            .GroupBy(static table => table.Relation))
+        {
+            if (catalog.TreeOf(leaves.Key.Table).Count(static table => !table.IsPartitioned) == leaves.Count())
+                whole.Add(leaves.Key);
+            else
+                partitions.AddRange(leaves);
+        }
+
+        foreach (PublishedTable table in partitions)
+        {
+            await foreach ((byte[] key, byte[] value) in _client
+                .ScanAsync(table.Rows, new ScanOptions { AtTimestamp = _at }, cancellationToken).ConfigureAwait(false))
+            {
+                stream.Output.WriteDelete(
+                    table, await ReaderAt(_at).ReadAsync(table.Table, key, value, table.IsIdentity).ConfigureAwait(false));
+                if (stream.IsFull)
+                    await stream.FlushAsync().ConfigureAwait(false);
+            }
+        }
+
+        if (whole.Count > 0)
+            stream.Output.WriteTruncate([.. whole], truncate.Options);
     }
 
     private async ValueTask SendAsync(CommitJournal journal, PublishedTable table, JournalRecord record)
@@ -106,12 +180,12 @@ internal sealed class CommitSender(StoreClient client, SlotStream stream, bool s
             WriteUpdate(table, await ReadOldAsync(table, record).ConfigureAwait(false), row);
     }
 
-    // A record lacks an old row that is needed only if its transaction has changed the replica identity afterwards.
+    // A record lacks an old row that is needed only if it is of version 0.6, and its transaction has changed the replica identity since.
     private async ValueTask<SqlValue[]> ReadOldAsync(PublishedTable table, JournalRecord record)
     {
         byte[] key = record.OldKey ?? record.Key;
         byte[]? old = record.Old ?? (table.IsFoundByKey ? null
-            : (await RowFeed.SnapshotAt(client, _at.Previous).GetManyAsync([key], cancellationToken).ConfigureAwait(false))[0]);
+            : (await RowFeed.SnapshotAt(_client, _at.Previous).GetManyAsync([key], cancellationToken).ConfigureAwait(false))[0]);
         return await ReaderAt(_at.Previous).ReadAsync(table.Table, key, old ?? s_onlyKey, table.IsIdentity).ConfigureAwait(false);
     }
 
@@ -142,14 +216,14 @@ internal sealed class CommitSender(StoreClient client, SlotStream stream, bool s
         ApplySteps found = ApplySteps.None;
         if (part.Held is { } held)
         {
-            part.HeldSteps ??= await ApplyOrder.FindAsync(client, part, held, _at, cancellationToken).ConfigureAwait(false);
+            part.HeldSteps ??= await ApplyOrder.FindAsync(_client, part, held, _at, cancellationToken).ConfigureAwait(false);
             found = await SendAsync(part, held, part.HeldSteps, wanted).ConfigureAwait(false);
         }
         else
         {
             await foreach (RowDelta[] some in part.Read!().ConfigureAwait(false))
             {
-                ApplySteps[] steps = await ApplyOrder.FindAsync(client, part, some, _at, cancellationToken).ConfigureAwait(false);
+                ApplySteps[] steps = await ApplyOrder.FindAsync(_client, part, some, _at, cancellationToken).ConfigureAwait(false);
                 found |= await SendAsync(part, some, steps, wanted).ConfigureAwait(false);
             }
         }
@@ -218,5 +292,5 @@ internal sealed class CommitSender(StoreClient client, SlotStream stream, bool s
         part.Before.StorageId == part.Table.Table.StorageId ? part.Table.Table : part.Before,
             change.OldKey, change.Old!, part.Table.IsIdentity);
 
-    private LargeValueReader ReaderAt(Timestamp at) => new(RowFeed.SnapshotAt(client, at), cancellationToken);
+    private LargeValueReader ReaderAt(Timestamp at) => new(RowFeed.SnapshotAt(_client, at), cancellationToken);
 }

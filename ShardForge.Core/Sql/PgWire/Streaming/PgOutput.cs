@@ -2,6 +2,7 @@ using System.Buffers;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Times;
@@ -26,7 +27,7 @@ namespace ShardForge.Sql.PgWire.Streaming;
 internal sealed class PgOutput(MessageWriter writer, bool isBinary, TimeProvider time)
 {
     private const uint FirstDescribedOid = 10_000;
-    private const byte RestartIdentity = 2, Transactional = 1;
+    private const byte Transactional = 1;
 
     private readonly Dictionary<uint, PublishedRelation> _described = [];
     private Timestamp _commit;
@@ -84,12 +85,12 @@ internal sealed class PgOutput(MessageWriter writer, bool isBinary, TimeProvider
         writer.End();
     }
 
-    public void WriteTruncate(PublishedRelation[] relations, bool restartsIdentity)
+    public void WriteTruncate(PublishedRelation[] relations, TruncateOptions options)
     {
         Array.ForEach(relations, Prepare);
         Begin('T', Positions.Take());
         writer.WriteInt32(relations.Length);
-        writer.WriteByte(restartsIdentity ? RestartIdentity : (byte)0);
+        writer.WriteByte((byte)options);
         foreach (PublishedRelation relation in relations)
             writer.WriteInt32((int)relation.Oid);
         writer.End();

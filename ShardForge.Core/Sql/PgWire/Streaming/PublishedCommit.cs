@@ -26,24 +26,35 @@ internal sealed record PublishedChanges(PublishedTable Table, Table Before)
 /// <summary>What a slot sends of a commit. A table that enters or leaves a publication counts as published in that commit.</summary>
 internal sealed class PublishedCommit(RowCommit commit, PublishedTables before, PublishedTables now)
 {
-    private HashSet<PublishedTable>? _replaced;
+    private HashSet<long>? _replaced;
 
     public RowCommit Commit => commit;
+
+    public PublishedTables Before => before;
+
+    public PublishedTables Now => now;
 
     /// <summary>The changes that no journal lists.</summary>
     public List<PublishedChanges> Changes { get; } = [];
 
+    /// <summary>The truncates that no journal lists, as in a transaction of version 0.6. They are sent as one.</summary>
     public PublishedRelation[] Truncated { get; private set; } = [];
 
     public bool RestartsIdentity { get; private set; }
 
+    /// <summary>Whether a partition that is sent as its root has new storage, so that a record may stand for many deletes.</summary>
+    public bool MayEmptyPartition { get; private set; }
+
     /// <summary>The truncated tables as they were before, if their earlier records are sent.</summary>
     public HashSet<PublishedTable>? BeforeTruncate { get; private set; }
 
-    /// <summary>Returns the table as whose change a record is sent before or after the Truncate message, or null.</summary>
+    /// <summary>Whether all rows of a table are among <see cref="Changes"/>, so that its records are left out.</summary>
+    public bool IsReplaced(PublishedTable table) => _replaced?.Contains(table.Table.Id) == true;
+
+    /// <summary>Returns the table as whose change a record of version 0.6 is sent before or after the Truncate message, or null.</summary>
     public PublishedTable? Find(byte[] key, bool isBeforeTruncate) =>
         isBeforeTruncate ? before.Find(key) is { } old && BeforeTruncate!.Contains(old) ? old : null
-        : now.Find(key) is { } table ? _replaced?.Contains(table) == true ? null : table
+        : now.Find(key) is { } table ? IsReplaced(table) ? null : table
         : before != now && before.Find(key) is { } gone && !now.ById.ContainsKey(gone.Table.Id) ? gone : null;
 
     /// <summary>Adds the changes of a commit that is held in memory, and after which the same storages are published.</summary>
@@ -68,8 +79,10 @@ internal sealed class PublishedCommit(RowCommit commit, PublishedTables before, 
         {
             PublishedTable table = (each.Effect == TableEffect.Left ? before : now).ById[each.After.Id];
             if (each.IsRewrittenAndWritten)
-                (_replaced ??= []).Add(table);
-            if (each.Effect is TableEffect.Created or TableEffect.Truncated)
+                (_replaced ??= []).Add(table.Table.Id);
+            if (each.Effect == TableEffect.Journaled)
+                MayEmptyPartition |= table.Relation.Table.IsPartitioned;
+            else if (each.Effect is TableEffect.Created or TableEffect.Truncated)
                 Changes.Add(new(table, table.Table) { Read = each.Read, Steps = ApplySteps.Insert });
             else if (each.Effect is TableEffect.Kept or TableEffect.Left && commit.Rows is { } rows)
                 Changes.Add(new(table, each.Before) { Held = Array.FindAll(rows, row => table.Rows.Contains(row.Key)) });

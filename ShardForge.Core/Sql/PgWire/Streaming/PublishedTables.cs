@@ -45,7 +45,7 @@ internal sealed class PublishedTable(Table table, PublishedRelation relation, Pu
     public PublishedActions Actions => actions;
 
     /// <summary>A number that is higher than those of the tables which its foreign keys reference, unless they form a cycle.</summary>
-    public required int Rank { get; init; }
+    public int Rank { get; init; }
 
     public PlacedRange Rows { get; } = RowSnapshot.RowsOf(table);
 
@@ -79,15 +79,8 @@ internal sealed class PublishedTables
         Dictionary<long, int> ranks = Rank(catalog);
         foreach (Table table in catalog.Tables.Where(static each => !each.IsPartitioned))
         {
-            (Table? As, PublishedActions Actions)[] found =
-                [.. publications.Select(each => (As: each.FindPublishedAs(catalog, table), each.Actions))
-                    .Where(each => each.As is not null)];
-            if (found.Select(static each => each.As!).MinBy(each => catalog.LineOf(each).Count()) is not { } top)
-                continue;
-            if (!relations.TryGetValue(top.Id, out PublishedRelation? relation))
-                relations.Add(top.Id, relation = new PublishedRelation(top, top.ReplicaIdentity));
-            PublishedActions actions = found.Aggregate(PublishedActions.None, static (all, each) => all | each.Actions);
-            ById.Add(table.Id, _byStorage[table.StorageId] = new PublishedTable(table, relation, actions) { Rank = ranks[table.Id] });
+            if (Publish(catalog, publications, table, relations, ranks[table.Id]) is { } published)
+                ById.Add(table.Id, _byStorage[table.StorageId] = published);
         }
     }
 
@@ -97,13 +90,29 @@ internal sealed class PublishedTables
 
     public Dictionary<long, PublishedTable> ById { get; } = [];
 
-    /// <summary>Returns the table whose row has a key, or null for any other key.</summary>
-    public PublishedTable? Find(byte[] key)
+    /// <summary>Returns a table as some publications send it, or null if they do not. Its relation is shared with its siblings.</summary>
+    public static PublishedTable? Publish(CatalogImage catalog, IEnumerable<Publication> publications, Table table,
+        Dictionary<long, PublishedRelation> relations, int rank = 0)
+    {
+        (Table? As, PublishedActions Actions)[] found =
+            [.. publications.Select(each => (As: each.FindPublishedAs(catalog, table), each.Actions)).Where(each => each.As is not null)];
+        if (found.Select(static each => each.As!).MinBy(each => catalog.LineOf(each).Count()) is not { } top)
+            return null;
+        if (!relations.TryGetValue(top.Id, out PublishedRelation? relation))
+            relations.Add(top.Id, relation = new PublishedRelation(top, top.ReplicaIdentity));
+        PublishedActions actions = found.Aggregate(PublishedActions.None, static (all, each) => all | each.Actions);
+        return new PublishedTable(table, relation, actions) { Rank = rank };
+    }
+
+    public static long StorageOf(byte[] key)
     {
         ReadOnlySpan<byte> bytes = NamespaceKey.BytesOf(key);
-        return _byStorage.TryGetValue(KeyEncoding.ReadInteger(ref bytes), out PublishedTable? table) && table.Rows.Contains(key)
-            ? table : null;
+        return KeyEncoding.ReadInteger(ref bytes);
     }
+
+    /// <summary>Returns the table whose row has a key, or null for any other key.</summary>
+    public PublishedTable? Find(byte[] key) =>
+        _byStorage.TryGetValue(StorageOf(key), out PublishedTable? table) && table.Rows.Contains(key) ? table : null;
 
     public bool HasRangesOf(PublishedTables other) => Journals.Slots == other.Journals.Slots
         && _byStorage.Count == other._byStorage.Count && _byStorage.Keys.All(other._byStorage.ContainsKey);

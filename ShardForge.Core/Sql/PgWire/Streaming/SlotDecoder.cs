@@ -22,7 +22,7 @@ internal sealed class SlotDecoder(
     private static readonly TimeSpan s_roundPause = TimeSpan.FromMilliseconds(25);
 
     private readonly StoreClient _client = session.Engine.Client;
-    private readonly CommitSender _sender = new(session.Engine.Client, stream, options.SendsMessages, cancellationToken);
+    private readonly CommitSender _sender = new(session, stream, options, cancellationToken);
 
     // The feed begins a little early, because the positions of the first changes depend on the commit before them. It looks
     // no further back than the slot's hold has ever reached, so that all streams see the same commits.
@@ -30,7 +30,7 @@ internal sealed class SlotDecoder(
     private PublishedTables _tables = null!;
 
     /// <exception cref="Syntax.SqlException">42704: a publication does not exist.</exception>
-    public async Task OpenAsync() => Use(await ReadTablesAsync(after).ConfigureAwait(false));
+    public async Task OpenAsync() => _tables = await ReadTablesAsync(after).ConfigureAwait(false);
 
     /// <summary>Sends commits until it is cancelled or fails.</summary>
     public async Task RunAsync()
@@ -111,15 +111,11 @@ internal sealed class SlotDecoder(
             published.AddHeld(rows);
         else
             await published.AddAsync(new CommitContents(_client, feed, commit, cancellationToken)).ConfigureAwait(false);
-        if (now != before)
-            stream.Output.Context = session.CreateContext(now.Catalog);
         await _sender.SendAsync(published).ConfigureAwait(false);
         stream.Reach(commit.At, isCommit: stream.Output.Close());
         _tables = now;
         return keepsRanges;
     }
-
-    private void Use(PublishedTables tables) => (_tables, stream.Output.Context) = (tables, session.CreateContext(tables.Catalog));
 
     // A publication that is created after the slot, or dropped and created again, has no tables meanwhile.
     private async Task<PublishedTables> ReadTablesAsync(Timestamp at)

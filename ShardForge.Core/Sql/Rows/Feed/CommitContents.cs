@@ -7,7 +7,8 @@ namespace ShardForge.Sql.Rows.Feed;
 
 /// <summary>Finds what a commit has done to the tables of a feed or a slot, also to those that it has given new storage (R172).</summary>
 /// <remarks><code>
-///                                  its changes are
+///                                  its changes besides those in the journal are
+/// journaled                        none
 /// created or truncated             inserts of all rows, also of those that were loaded in bulk before the commit
 /// moved or rewritten               none
 /// the same, and rows were written  the rows that differ; or unknown, if the columns or the key have changed
@@ -62,6 +63,8 @@ internal sealed class CommitContents(StoreClient client, RowFeed feed, RowCommit
 
     private TableCommit WithNewStorage(Table? old, Table table, Predicate<TableMark> isMarked)
     {
+        if (feed.Journals is not null && isMarked(TableMark.Journaled))
+            return new(TableEffect.Journaled, old ?? table, table);
         bool isWritten = isMarked(TableMark.Written);
         if (old is null || isMarked(TableMark.Truncated))
         {

@@ -29,7 +29,7 @@ internal sealed class CommitJournal
         _heldKeys = held is null ? null : new(held.Length, KeyComparer.Instance);
         foreach (JournalRecord record in held ?? [])
         {
-            if (record.Action == JournalAction.Message)
+            if (!record.IsOfRow)
                 continue;
             _heldKeys!.Add(record.Key);
             if (record.OldKey is { } old)
@@ -80,7 +80,7 @@ internal sealed class CommitJournal
 
     /// <summary>Whether the journals have a change of a table.</summary>
     public ValueTask<bool> HasAnyAsync(PlacedRange rows, CancellationToken cancellationToken) => ReadAsync(cancellationToken)
-        .AnyAsync(some => Array.Exists(some, each => each.Action != JournalAction.Message && rows.Contains(each.Key)), cancellationToken);
+        .AnyAsync(some => Array.Exists(some, each => each.IsOfRow && rows.Contains(each.Key)), cancellationToken);
 
     /// <summary>Returns a test for the rows of a table that no journal lists, or null if the commit has written no such row.</summary>
     public async ValueTask<Predicate<byte[]>?> FindUnlistedAsync(PlacedRange rows, CancellationToken cancellationToken)
@@ -131,7 +131,7 @@ internal sealed class CommitJournal
     {
         await foreach (JournalRecord[] some in ExportAsync(cancellationToken).ConfigureAwait(false))
         {
-            foreach (JournalRecord record in some.Where(static each => each.Action != JournalAction.Message))
+            foreach (JournalRecord record in some.Where(static each => each.IsOfRow))
             {
                 visit(StorageOf(record.Key), KeyComparer.Hash(record.Key), record.IsFirstOfKey);
                 if (record.OldKey is { } old)

@@ -23,6 +23,9 @@ internal enum TableEffect
 
     /// <summary>It has new storage, in which columns or values may differ.</summary>
     Rewritten,
+
+    /// <summary>It has new storage, and the journal tells all that has happened to it. Only for a feed that reads journals.</summary>
+    Journaled,
 }
 
 /// <summary>A table across one commit. For one that comes or goes, <paramref name="Before"/> may equal <paramref name="After"/>.</summary>

@@ -21,6 +21,9 @@ internal enum TableMark
 
     /// <summary>The transaction has computed new values while it rewrote the table.</summary>
     Converted = 5,
+
+    /// <summary>The journal has the table's truncates and its changes in every storage. Version 0.6 does not say so.</summary>
+    Journaled = 6,
 }
 
 /// <summary>Tells the reader of a commit why a table has new storage, which the catalog alone does not show (R172).</summary>

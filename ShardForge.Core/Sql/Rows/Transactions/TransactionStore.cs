@@ -459,6 +459,7 @@ internal sealed class TransactionStore : StoreView
         SortedMap catalogRows = Uncommitted?.Writes ?? SortedMap.Empty;
         RowTraces traces = Rows.Traces;
         ImmutableStack<(AuditActor, string)> audited = AuditedDdl;
+        Journal?.Order?.Abandon();
         TransactionJournal.Progress journal = Journal?.State ?? default;
         Timestamp loadedUpTo = PrivateAt;
         (int droppedCount, int rangeCount, int claimCount) = (DroppedKeys.Count, UnchangedRanges.Count, _claims?.Count ?? 0);

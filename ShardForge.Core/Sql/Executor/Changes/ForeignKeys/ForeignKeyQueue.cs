@@ -1,6 +1,7 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor.Changes.Triggers;
+using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -185,6 +186,15 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         if (run.Transaction.Transaction is { IsStagingDue: true } or { IsShortOfMemory: true })
             await run.Transaction.TryStageAsync(run.Cancellation).ConfigureAwait(false);
 
+        // Slots show the order of the actions: all those of one parent come before those of the next.
+        if (_catalog.Defined.Publications.Count > 0 && events.Where(ChangesChildren).Select(static each => each.Link).Distinct()
+            .Where(link => TransactionJournal.IsPublished(_catalog, link.Table)).Skip(1).Any())
+        {
+            foreach (ForeignKeyEvent each in events.Where(static each => each.IsParentEvent))
+                await ProcessAsync(each.Link, [each], run).ConfigureAwait(false);
+            events = events.FindAll(static each => !each.IsParentEvent);
+        }
+
         // The actions come first, because they may correct the references that are checked.
         foreach (IGrouping<(ForeignKeyLink Link, bool IsParentEvent), ForeignKeyEvent> group in events
             .GroupBy(static each => (each.Link, each.IsParentEvent)).OrderBy(static group => !group.Key.IsParentEvent))
@@ -222,6 +232,9 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         each.Link.PlanSearch(each.Row, run.Context) is var (plan, values) && await RunAsync(plan, values, run).ConfigureAwait(false) > 0;
 
     // ---- parents
+
+    private static bool ChangesChildren(ForeignKeyEvent each) =>
+        each.IsParentEvent && (each.Replacement is null ? each.Link.Key.OnDelete : each.Link.Key.OnUpdate) >= ReferentialAction.Cascade;
 
     private async ValueTask ApplyActionsAsync(ForeignKeyLink planned, IReadOnlyList<ForeignKeyEvent> events, StatementRun run)
     {
