@@ -53,10 +53,6 @@ internal sealed class SessionSettings(DatabaseId database = default)
         ["log_parameter_max_length"] = "0",
         ["transaction_timeout"] = "0",
         ["deadlock_timeout"] = "1s",
-
-        // Earlier releases had these two, so they are accepted. They have no effect.
-        ["enable_late_release"] = "on",
-        ["schema_change_wait"] = "20s",
         ["max_connections"] = "1000",
         ["max_identifier_length"] = "63",
         ["max_index_keys"] = "32",
@@ -177,6 +173,9 @@ internal sealed class SessionSettings(DatabaseId database = default)
     };
 
     public static bool IsIdentity(string setting) => setting is "role" or "session_authorization";
+
+    /// <summary>Whether an earlier release had a parameter, which a role, a database or a routine may therefore have stored.</summary>
+    public static bool WasRemoved(string setting) => setting.ToLowerInvariant() is "enable_late_release" or "schema_change_wait";
 
     public static bool IsFixed(string setting) => s_fixed.Contains(setting);
 

@@ -44,7 +44,7 @@ internal static partial class SettingParser
     public static string? UnitOf(string key) => key switch
     {
         "statement_timeout" or "lock_timeout" or "idle_session_timeout" or "idle_in_transaction_session_timeout" or "transaction_timeout"
-            or "schema_change_wait" or "deadlock_timeout" or "log_min_duration_statement" or "client_connection_check_interval"
+            or "deadlock_timeout" or "log_min_duration_statement" or "client_connection_check_interval"
             or "wal_sender_timeout" or "tcp_user_timeout" => "ms",
         "tcp_keepalives_idle" or "tcp_keepalives_interval" => "s",
         "log_parameter_max_length" or "wal_segment_size" => "B",

@@ -2,6 +2,7 @@ using System.Buffers;
 using System.Collections.Immutable;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
@@ -128,8 +129,10 @@ internal sealed class CatalogBuilder
 
         foreach ((SqlValue[] row, bool exists) in ChangesOf(DatabaseTables.Settings))
         {
-            databases = databases.With(new SettingScope((uint)row[0].Integer, (uint)row[1].Integer),
-                exists ? [.. row[2].Array.Elements.Select(static setting => setting.Text)] : null);
+            string[] settings = !exists ? [] : [.. row[2].Array.Elements.Select(static setting => setting.Text)
+                .Where(static setting => !SessionSettings.WasRemoved(setting.Split('=')[0]))];
+            databases = databases.With(
+                new SettingScope((uint)row[0].Integer, (uint)row[1].Integer), settings.Length > 0 ? [.. settings] : null);
         }
 
         return databases;

@@ -1,4 +1,5 @@
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -121,7 +122,8 @@ internal static class ObjectTables
         IsLeakproof = row[16].Boolean,
         Extension = TextOf(row[17]),
         IsProcedural = !row[18].IsNull,
-        Settings = row[19].IsNull ? [] : Unpack(row[19], static each => new RoutineSetting(each[0].Text, each[1].Text)),
+        Settings = row[19].IsNull ? [] : [.. Unpack(row[19], static each => new RoutineSetting(each[0].Text, each[1].Text))
+            .Where(static setting => !SessionSettings.WasRemoved(setting.Name))],
         Parts = row[20].IsNull ? [] : Unpack(row[20], static each => new RoutinePart(each[0].Text, each[1].Text, (uint)each[2].Integer)),
     };
 
