@@ -44,6 +44,9 @@ internal static class FeatureLevels
     /// <summary>Indexes and partition keys that record the settings with which they are computed, such as a time zone.</summary>
     public const int IndexSettings = Release06;
 
+    /// <summary>Index entries that are computed with the results that 0.7 has corrected, such as those of a numeric power.</summary>
+    public const int CorrectedIndexes = Release07;
+
     /// <summary>Commit timestamps that are rounded up to the next one that the oracle can issue (R174).</summary>
     public const int SpacedCommits = Release06;
 

@@ -17,6 +17,12 @@ internal sealed record Outcome(string Header, List<string?[]> Rows, DbException?
             remote.AllResultTypesAreUnknown = true;
         foreach (object value in values ?? [])
         {
+            if (value is DbParameter given)
+            {
+                command.Parameters.Add(given);
+                continue;
+            }
+
             // A NULL is given as its type.
             DbParameter parameter = command.CreateParameter();
             parameter.Value = value is DbType ? DBNull.Value : value;

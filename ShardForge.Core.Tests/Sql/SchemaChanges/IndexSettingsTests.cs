@@ -149,17 +149,52 @@ public sealed class IndexSettingsTests
         await node.RunAsync($"{Reports}; create unique index daily on t (day_of(made))");
         await OutdatedIndexTests.ReplaceIndexesAsync(node, static index => index with { Settings = null });
         await using ShardForgeConnection session = await node.OpenAsync(Berlin);
-        List<string> notices = [];
-        session.Notice += (_, notice) => notices.Add(notice.Message);
 
         await node.RunAsync("reindex table t");
         await session.RunAsync("insert into t values (1, '2021-07-01 00:30')");
-        Assert.That(notices, Has.One.Contain("REINDEX INDEX daily"));
         Assert.That(await session.RunAsync("select id from t where day_of(made) = '2021-07-01'"), Is.EqualTo("1"));
         await SqlCalls.UntilAsync(() => Task.FromResult(log.Has("public.daily may depend")), "the warning");
 
         await session.RunAsync("reindex index daily");
         Assert.That(await session.RunAsync("insert into t values (2, '2021-07-01 23:30')").StateAsync(), Is.EqualTo("23505"));
+    }
+
+    [TestCase("insert into t values (3, '2021-07-01 23:30')", "23505")]
+    [TestCase("update t set made = '2021-07-01 12:00' where id = 2", "23505")]
+    [TestCase("insert into t values (3, '2021-08-01 00:30'), (4, '2021-08-01 23:30')", "23505")]
+    [TestCase("truncate t; insert into t values (3, '2021-08-01 00:30'), (4, '2021-08-01 23:30')", "23505")]
+    [TestCase("insert into t values (3, '2021-07-01 23:30') on conflict do nothing", "1 2")]
+    [TestCase("insert into t values (3, '2021-07-01 23:30') on conflict (day_of(made)) do update set id = 7", "2 7")]
+    [TestCase("update t set made = '2021-07-01 23:30' where id = 1", "1 2")]
+    [TestCase("delete from t where id = 1; insert into t values (3, '2021-07-01 23:30')", "2 3")]
+    public async Task A_unique_index_of_an_earlier_release_takes_no_duplicate_in_the_zone_of_its_writer(string write, string expected)
+    {
+        await using ShardForgeCluster node = await OpenWithUnrecordedIndexAsync();
+        await using ShardForgeConnection session = await node.OpenAsync(Berlin);
+        await session.RunAsync("insert into t values (1, '2021-07-01 00:30'), (2, '2021-07-09 00:30')");
+        Task<string> writing = session.RunAsync($"{write}; select id from t order by id");
+        Assert.That(expected == "23505" ? await writing.StateAsync() : await writing, Is.EqualTo(expected));
+        await node.AssertIndexesAgreeAsync();
+    }
+
+    [Test]
+    public async Task A_unique_index_of_an_earlier_release_makes_the_second_writer_of_a_day_wait()
+    {
+        await using ShardForgeCluster node = await OpenWithUnrecordedIndexAsync();
+        await using ShardForgeConnection first = await node.OpenAsync($"{Berlin}; begin; insert into t values (1, '2021-07-01 00:30')");
+        await using ShardForgeConnection second = await node.OpenAsync(Berlin);
+        Task<string> writing = second.RunAsync("insert into t values (2, '2021-07-01 23:30')");
+        await SqlCalls.UntilAsync(async () => await node.RunAsync("select count(*) from pg_locks where not granted") != "0", "the wait");
+        await first.RunAsync("commit");
+        Assert.That(await writing.StateAsync(), Is.EqualTo("23505"));
+    }
+
+    private static async Task<ShardForgeCluster> OpenWithUnrecordedIndexAsync()
+    {
+        ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
+        await node.RunAsync($"{Reports}; create unique index daily on t (day_of(made))");
+        await OutdatedIndexTests.ReplaceIndexesAsync(node, static index => index with { Settings = null });
+        return node;
     }
 
     [Test]

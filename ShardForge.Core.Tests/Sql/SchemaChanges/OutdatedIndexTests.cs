@@ -3,6 +3,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Collating;
 using ShardForge.Transactions;
 
@@ -60,6 +61,67 @@ public sealed class OutdatedIndexTests
         Assert.That(table.Indexes.Where(static index => index.DataVersion is not null).Select(static index => index.Name),
             Is.EquivalentTo(new[] { "cased", "matched", "words", "called", "zoned", "ascii", "printed" }));
     }
+
+    [Test]
+    public async Task Only_older_indexes_on_corrected_results_are_outdated()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
+        await node.RunAsync("""
+            create table t (id int primary key, n numeric, s text, j jsonb);
+            create function units(numeric) returns numeric immutable language plpgsql as 'begin return $1 * 10.0 ^ -18; end';
+            create function outer_units(numeric) returns numeric immutable return units($1);
+            create function tag(jsonb) returns text immutable return $1 #>> '{tags,0}';
+            create index kept on t (sqrt(n), power(id, 2), (j #>> '{a,1}'), (j #> array['a', '1']), tag(j)) where id between 1 and 5;
+            create index folded on t ((n * power(10::numeric, -18))); create index called on t (outer_units(n));
+            create index ranged on t (s) where (id, n) between (1, 1) and (2, 2); create index ordered on t (id) where j < '1';
+            create index stepped on t ((j #>> string_to_array(s, ','))); create index subscripted on t ((j[' 1']));
+            create table twin (like t including indexes); alter table t alter id type bigint
+            """);
+        Assert.That(await node.RunAsync(Invalid), Is.Empty);
+        Table table = await ReplaceIndexesAsync(node, static index => index);
+        table = table with { Indexes = [.. table.Indexes.Select(AsOfEarlierRelease)] };
+        Assert.That(table.Indexes.Where(table.Storage.IsOutdated).Select(static index => index.Name),
+            Is.EquivalentTo(new[] { "folded", "called", "ranged", "ordered", "stepped", "subscripted" }));
+    }
+
+    [TestCase("(n * power(10::numeric, -18))")]
+    [TestCase("units(n)")]
+    public async Task An_older_index_on_a_power_is_maintained_as_its_release_reads_it(string key)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
+        await node.RunAsync($"""
+            create function units(numeric) returns numeric immutable language plpgsql as 'begin return $1 * 10.0 ^ -18; end';
+            create table t (id int primary key, n numeric); create index scaled on t ({key})
+            """);
+        Table table = await ReplaceIndexesAsync(node, static index => index);
+        SqlValue[] row = [SqlValue.From(1L), SqlValue.From(SqlNumeric.From(5_000_000_000_000_000_000))];
+        Assert.That(table.Storage.LayoutOf(table.Indexes[1]).ValueOf(0, row).Numeric, Is.EqualTo(SqlNumeric.From(5)));
+        Assert.That(table.Storage.LayoutOf(AsOfEarlierRelease(table.Indexes[1])).ValueOf(0, row).Numeric, Is.EqualTo(SqlNumeric.Zero));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task Older_indexes_on_a_power_and_on_jsonb_give_no_wrong_answer_and_are_rebuilt()
+    {
+        const string Scaled = "select id from t where n * power(10::numeric, -18) = 5";
+        const string First = "select id from t where j -> 'k' < '1' order by j -> 'k' limit 2";
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
+        await node.RunAsync("""
+            create table t (id int primary key, n numeric, j jsonb);
+            create index scaled on t ((n * power(10::numeric, -18))); create index member on t ((j -> 'k'))
+            """);
+        await ReplaceIndexesAsync(node, AsOfEarlierRelease);
+        await node.RunAsync("""insert into t values (1, 5e18, '{"k": 0}'), (2, 6e18, '{"k": []}'), (3, 7e18, '{"k": [0]}')""");
+        Assert.That((await node.RunAsync(Scaled), await node.RunAsync(First)), Is.EqualTo(("1", "2 1")));
+
+        node.Hurry();
+        await SqlCalls.UntilAsync(async () => (await node.RunAsync($"explain {Scaled}")).Contains("scaled")
+            && (await node.RunAsync($"explain {First}")).Contains("member"), "the rebuilds");
+        Assert.That((await node.RunAsync(Scaled), await node.RunAsync(First)), Is.EqualTo(("1", "2 1")));
+        await node.AssertIndexesAgreeAsync();
+    }
+
+    private static TableIndex AsOfEarlierRelease(TableIndex index) => index with { Marks = index.Marks & ~IndexMarks.Corrected };
 
     [Category("Slow")]
     [TestCase("id int primary key, name text collate \"de-x-icu\" constraint names unique")]

@@ -84,13 +84,14 @@ public sealed class NumericTests
         CancellationToken planning = EvaluationRun.ForPlanning.Context.GetCancellation();
         SqlNumeric two = SqlNumeric.From(2);
 
-        Assert.That(NumericSeries.Power(two, SqlNumeric.From(10), planning), Is.EqualTo(SqlNumeric.From(1_024)));
-        Assert.That(NumericSeries.Exp(NumericSeries.Ln(two, planning), planning).Round(10), Is.EqualTo(two));
+        Assert.That(NumericSeries.Power(two, SqlNumeric.From(10), isFormer: false, planning), Is.EqualTo(SqlNumeric.From(1_024)));
+        Assert.That(NumericSeries.Exp(NumericSeries.Ln(two, planning), isFormer: false, planning).Round(10), Is.EqualTo(two));
     }
 
     [Test]
     public void A_slow_power_stops_when_its_token_is_cancelled() => Assert.Throws<OperationCanceledException>(
-        static () => NumericSeries.Power(SqlNumeric.From(3), SqlNumeric.From(100_000), new CancellationToken(canceled: true)));
+        static () => NumericSeries.Power(
+                SqlNumeric.From(3), SqlNumeric.From(100_000), isFormer: false, new CancellationToken(canceled: true)));
 
     [TestCase("log(1 + 1e-16000, 2 * g)")]
     [TestCase("power(1.0001, 2147483647 + 0 * g)")]

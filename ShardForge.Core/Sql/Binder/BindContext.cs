@@ -117,6 +117,9 @@ internal abstract class BindContext
     /// <summary>The tables and views whose row type a function in FROM returns, with the columns bound for them.</summary>
     public List<UsedRowType> RowTypes => field ??= [];
 
+    /// <summary>Whether an expression has one of the <see cref="CorrectedResults"/>. Known only with <see cref="Names"/>.</summary>
+    public bool HasCorrectedResults { get; set; }
+
     /// <summary>The user-defined types and routines that the statement references.</summary>
     public List<UsedObject> Objects { get; } = [];
 

@@ -118,6 +118,7 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
 
         for (int i = 0; i < arguments.Length; i++)
             arguments[i] = plan.Types.CastImplicitly(arguments[i], function.Arguments[i], call.Arguments[i].Position);
+        plan.HasCorrectedResults |= plan.OnlyBinds && CorrectedResults.AreOf(function, arguments);
         return arguments[^1].Type.IsArray
             ? new VariadicValue(CollationBinder.Apply(new(function, function.Arguments, function.Result), arguments, call.Position),
                 arguments)

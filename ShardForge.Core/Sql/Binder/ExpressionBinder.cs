@@ -122,7 +122,8 @@ internal sealed class ExpressionBinder
         NullTest test => new NullTestValue(BindValue(test.Operand, scope), test.IsNegated),
         BooleanTest test => new BooleanTestValue(BindCondition(test.Operand, scope, NameOf(test)), test.Value, test.IsNegated),
         DistinctTest test => BindDistinct(test, scope),
-        BetweenExpression between => SharedOperand.Bind(Bind(between.Operand, scope), value => BindBetween(between, value, scope)),
+        BetweenExpression between => new RowComparisons(_plan).TryBindBetween(between, scope)
+            ?? SharedOperand.Bind(Bind(between.Operand, scope), value => BindBetween(between, value, scope)),
         InList list => BindInList(list, scope),
         ArrayComparison comparison => CompareWithArray(comparison, Bind(comparison.Left, scope), Bind(comparison.Array, scope)),
         CaseExpression @case => WithoutSets(scope, () => @case.Operand is null ? BindCase(@case, operand: null, scope)
@@ -268,15 +269,9 @@ internal sealed class ExpressionBinder
 
     // ---- operators
 
-    private BoundExpression BindOperator(BinaryOperation operation, Scope scope)
-    {
-        if (operation.Left is RowConstructor left && operation.Right is RowConstructor right)
-            return BindRowComparison(operation, left, right, scope);
-        if (operation is { Left: RowConstructor row, Right: ScalarQuery query })
-            return CompareRows(operation.Operator, new RowBinder(_plan).BindFields(row, scope),
-                _plan.BindRowSubquery(query.Query, scope));
-        return Operate(operation.Operator, Bind(operation.Left, scope), Bind(operation.Right, scope));
-    }
+    private BoundExpression BindOperator(BinaryOperation operation, Scope scope) => RowComparisons.AreRows(operation.Left, operation.Right)
+        ? new RowComparisons(_plan).BindOperator(operation, scope)
+        : Operate(operation.Operator, Bind(operation.Left, scope), Bind(operation.Right, scope));
 
     public BoundExpression Operate(OperatorName name, BoundExpression? left, BoundExpression right)
     {
@@ -305,6 +300,7 @@ internal sealed class ExpressionBinder
                 written.Untyped.Add(cast[i]);
         }
 
+        _plan.HasCorrectedResults |= _plan.OnlyBinds && CorrectedResults.AreOf(resolved.Function, cast);
         return Types.Fold(new FunctionValue(CollationBinder.Apply(WithActualTypes(resolved, cast), cast, position), cast));
     }
 
@@ -312,39 +308,6 @@ internal sealed class ExpressionBinder
     public static ResolvedFunction WithActualTypes(ResolvedFunction resolved, BoundExpression[] arguments) =>
         !resolved.Arguments.Contains(SqlTypes.Any) ? resolved
         : resolved with { Arguments = [.. resolved.Arguments.Select((type, i) => type == SqlTypes.Any ? arguments[i].Type : type)] };
-
-    /// <summary>
-    /// Expands a row comparison such as <c>(a, b) = (1, 2)</c> into field comparisons, so that an index can be used for each field.
-    /// </summary>
-    private BoundExpression BindRowComparison(BinaryOperation operation, RowConstructor left, RowConstructor right, Scope scope) =>
-        CompareRows(operation.Operator, new RowBinder(_plan).BindFields(left, scope), new RowBinder(_plan).BindFields(right, scope));
-
-    public BoundExpression CompareRows(OperatorName name, BoundExpression[] lefts, BoundExpression[] rights)
-    {
-        if (lefts.Length != rights.Length)
-            throw new SqlException(SqlState.SyntaxError, "unequal number of entries in row expressions", name.Position);
-        if (lefts.Length > SqlParser.NestingMax / 2)
-            throw StackGuard.TooDeep();
-        if (lefts.Length == 0)
-            throw new SqlException(SqlState.FeatureNotSupported, "cannot compare rows of zero length", name.Position);
-        string symbol = name.Symbol;
-        if (symbol is "=" or "<>")
-            return new LogicValue(symbol == "=", [.. lefts.Select((field, i) => Operate(name, field, rights[i]))]);
-        if (symbol is not ("<" or "<=" or ">" or ">="))
-            throw SqlException.NotSupported($"Operator {symbol} between rows", name.Position);
-
-        // (a, b) < (c, d) means a < c or (a = c and b < d).
-        OperatorName strict = name with { Symbol = symbol[..1] };
-        BoundExpression result = Operate(name, lefts[^1], rights[^1]);
-        for (int i = lefts.Length - 2; i >= 0; i--)
-        {
-            result = new LogicValue(isAnd: false,
-                [Operate(strict, lefts[i], rights[i]),
-                    new LogicValue(isAnd: true, [Equal(lefts[i], rights[i], name.Position), result])]);
-        }
-
-        return result;
-    }
 
     private BoundExpression[] BindAnd(AndExpression and, Scope scope) => ReferenceEquals(and, _split)
         ? [.. and.Operands.Select(operand => BindCondition(operand, scope, "AND", isSplit: true))]
@@ -360,51 +323,45 @@ internal sealed class ExpressionBinder
         return branches;
     }
 
-    private BoundExpression BindDistinct(DistinctTest test, Scope scope)
-    {
-        if (test is { Left: RowConstructor { Fields: var lefts }, Right: RowConstructor { Fields: var rights } }
-            && lefts.Count == rights.Count)
-            return new LogicValue(test.IsNegated,
-                [.. lefts.Select((field, i) => Bind(test with { Left = field, Right = rights[i] }, scope))]);
-        BoundExpression left = Bind(test.Left, scope);
-        BoundExpression right = Bind(test.Right, scope);
-        return left.Operands.Count > 0 ? SharedOperand.Bind(left, shared => BindDistinct(test, shared, right))
-            : SharedOperand.Bind(right, shared => BindDistinct(test, left, shared));
-    }
+    private BoundExpression BindDistinct(DistinctTest test, Scope scope) => test is { Left: RowConstructor, Right: RowConstructor }
+        ? new RowComparisons(_plan).BindDistinct(test, scope) : Distinguish(test, Bind(test.Left, scope), Bind(test.Right, scope));
 
-    private DistinctTestValue BindDistinct(DistinctTest test, BoundExpression left, BoundExpression right)
-    {
-        BoundExpression equality = test.Left is NullLiteral || test.Right is NullLiteral
-            ? new ConstantValue(SqlTypes.Boolean, SqlValue.Null) : Equal(left, right, test.Position);
-        return new DistinctTestValue(Types.ResolveUnknown(left), Types.ResolveUnknown(right), equality, test.IsNegated);
-    }
+    /// <summary>Builds IS [NOT] DISTINCT FROM. A test against a bare NULL needs no equality operator.</summary>
+    public BoundExpression Distinguish(DistinctTest test, BoundExpression left, BoundExpression right) =>
+        SharedOperand.Bind([left, right], both =>
+        {
+            bool hasNull = Array.Exists(both, static each => each is ConstantValue { Value.IsNull: true } && each.Type == SqlTypes.Unknown);
+            BoundExpression equality =
+                hasNull ? new ConstantValue(SqlTypes.Boolean, SqlValue.Null) : Equal(both[0], both[1], test.Position);
+            return new DistinctTestValue(Types.ResolveUnknown(both[0]), Types.ResolveUnknown(both[1]), equality, test.IsNegated);
+        });
 
     private BoundExpression BindBetween(BetweenExpression between, BoundExpression value, Scope scope)
     {
-        BoundExpression low = Bind(between.Low, scope);
-        BoundExpression high = Bind(between.High, scope);
+        (BoundExpression low, BoundExpression high) = (Bind(between.Low, scope), Bind(between.High, scope));
+        return ExpandBetween(between, (symbol, isHigh) =>
+            Operate(new OperatorName(between.Position, null, symbol), value, isHigh ? high : low));
+    }
+
+    /// <summary>Builds BETWEEN. <paramref name="compare"/> applies an operator to the operand and the first or the second limit.</summary>
+    public BoundExpression ExpandBetween(BetweenExpression between, Func<string, bool, BoundExpression> compare)
+    {
         if (_plan.Written is not null && between is { IsNegated: true, IsSymmetric: false })
-            return new LogicValue(isAnd: false, [Compare("<", low), Compare(">", high)]);
-        BoundExpression within = Within(low, high);
+            return new LogicValue(isAnd: false, [compare("<", false), compare(">", true)]);
+        BoundExpression within = Within(isReversed: false);
         if (between.IsSymmetric)
-            within = new LogicValue(isAnd: false, [within, Within(high, low)]);
+            within = new LogicValue(isAnd: false, [within, Within(isReversed: true)]);
         return between.IsNegated ? new NotValue(within) : within;
 
-        LogicValue Within(BoundExpression from, BoundExpression to) => new(isAnd: true, [Compare(">=", from), Compare("<=", to)]);
-
-        BoundExpression Compare(string symbol, BoundExpression limit) =>
-            Operate(new OperatorName(between.Position, null, symbol), value, limit);
+        LogicValue Within(bool isReversed) => new(isAnd: true, [compare(">=", isReversed), compare("<=", !isReversed)]);
     }
 
     private BoundExpression BindInList(InList list, Scope scope)
     {
         BoundExpression within;
-        if (list.Operand is RowConstructor row)
+        if (new RowComparisons(_plan).TryBindInList(list, scope) is { } ofRows)
         {
-            within = new LogicValue(isAnd: false, [.. list.Values.Select(value => value is RowConstructor other
-                ? BindRowComparison(new BinaryOperation(list.Position, new OperatorName(list.Position, null, "="), row, other), row, other,
-                    scope)
-                : Equal(Bind(row, scope), Bind(value, scope), value.Position))]);
+            within = ofRows;
         }
         else if (_plan.Written is not null)
         {
@@ -487,7 +444,13 @@ internal sealed class ExpressionBinder
     private BoundExpression[] ToCommonType(string construct, BoundExpression[] values, int position)
     {
         SqlType common = CommonType.Require(construct, Array.ConvertAll(values, static value => value.Type), position);
-        return Array.ConvertAll(values, value => Types.CastImplicitly(value, common, position));
+
+        // The elements of an array keep their domain, so an untyped parameter is read as such an array.
+        SqlType ofParameter = common.IsArray && values.Where(static value => value.Type != SqlTypes.Unknown)
+            .Select(static value => value.DeclaredType.Underlying).Distinct().ToArray() is [{ Parent: not null } array] ? array : common;
+        return Array.ConvertAll(values, value => Types.CastImplicitly(
+            value is ParameterValue && value.Type == SqlTypes.Unknown && ofParameter != common
+                ? Types.CastImplicitly(value, ofParameter, position) : value, common, position));
     }
 
     private static int CommonModifier(IEnumerable<BoundExpression> values)
@@ -559,6 +522,7 @@ internal sealed class ExpressionBinder
     {
         BoundExpression[] values = ToCommonType(extreme.IsGreatest
             ? "GREATEST" : "LEAST", BindAll(extreme.Arguments, scope), extreme.Position);
+        _plan.HasCorrectedResults |= _plan.OnlyBinds && values[0].Type.Contains(SqlTypes.Jsonb.Oid);
         return Types.Fold(new GreatestLeastValue(DomainBinder.CommonTypeOf(values[0].Type, values), extreme.IsGreatest, values));
     }
 

@@ -45,7 +45,12 @@ internal sealed class SubscriptBinder(BindContext plan)
     private BoundExpression Bind(BoundExpression whole, List<Expression> steps, Expression expression, Scope scope)
     {
         if (whole.Type == SqlTypes.Jsonb)
-            return plan.Types.Fold(new JsonElementValue(whole, [.. steps.Select(step => BindKey(step, scope))]));
+        {
+            BoundExpression[] keys = [.. steps.Select(step => BindKey(step, scope))];
+            plan.HasCorrectedResults |= plan.OnlyBinds && Array.Exists(keys, CorrectedResults.MayHaveSpacedStep);
+            return plan.Types.Fold(new JsonElementValue(whole, keys));
+        }
+
         if (whole.Type.Format is HstoreFormat)
             return plan.Expressions.Operate(new OperatorName(0, null, "->"), whole, BindHstoreKey(steps, scope));
         if (whole.Type == SqlTypes.Name)

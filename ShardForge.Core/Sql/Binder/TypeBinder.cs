@@ -116,8 +116,9 @@ internal sealed class TypeBinder(BindContext plan)
 
     private BoundExpression? ConvertType(BoundExpression operand, SqlType type, int modifier, CastContext castContext, int position)
     {
+        bool truncates = castContext == CastContext.Explicit;
         if (!type.IsUserDefined)
-            return ConvertBase(operand, type, modifier, castContext, position);
+            return ConvertBase(operand, type, modifier, castContext, truncates, position);
 
         if (type.ElementDomain is { } domain && operand.Type != type)
             type = domain.Array;
@@ -127,7 +128,12 @@ internal sealed class TypeBinder(BindContext plan)
             && (operand is DomainValue || (type.Parent is not null && operand is not ConstantValue)))
             return operand;
         bool isUntyped = operand.Type == SqlTypes.Unknown && WithInferredType(operand) == operand;
-        BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, position);
+
+        // A cast cuts a long value, but text that is read as a domain has to fit. An untyped parameter is read so, and so are the elements
+        // in the text of an array.
+        truncates &= !(isUntyped && operand is ParameterValue && type.Parent is not null)
+            && !(type.Underlying is { IsArray: true, Parent: not null } && !operand.Type.IsArray);
+        BoundExpression? converted = ConvertBase(operand, type.Base, type.ModifierOr(modifier), castContext, truncates, position);
         if (isUntyped && operand is ParameterValue parameter)
             plan.Parameters.SetInferredType(parameter.Index, type.Plain);
 
@@ -139,7 +145,8 @@ internal sealed class TypeBinder(BindContext plan)
             ? converted : Domains.Constrain(converted, type);
     }
 
-    private BoundExpression? ConvertBase(BoundExpression operand, SqlType type, int modifier, CastContext castContext, int position)
+    private BoundExpression? ConvertBase(
+        BoundExpression operand, SqlType type, int modifier, CastContext castContext, bool truncates, int position)
     {
         if (type.Category == TypeCategory.Composite && operand.Type is { IsPseudo: true, Fields: not null })
             return new RowBinder(plan).Convert(operand, type, castContext, position);
@@ -148,14 +155,14 @@ internal sealed class TypeBinder(BindContext plan)
         if (operand.Type == SqlTypes.Unknown && type != SqlTypes.Unknown)
         {
             if (operand is ConstantValue constant)
-                return ParseLiteral(constant, type, modifier, castContext == CastContext.Explicit, position);
+                return ParseLiteral(constant, type, modifier, truncates, position);
 
             // The value arrives with the type of its first use. A use that needs an unrelated type reads its text.
             if (WithInferredType(operand) is var typed && typed.Type != SqlTypes.Unknown && typed.Type != type)
             {
                 StackGuard.Check();
-                return ConvertBase(typed, type, modifier, castContext, position) ?? ConvertBase(
-                    Assign(typed, SqlTypes.Text, TypeModifier.None, position), type, modifier, CastContext.Explicit, position);
+                return ConvertBase(typed, type, modifier, castContext, truncates, position) ?? ConvertBase(
+                    Assign(typed, SqlTypes.Text, TypeModifier.None, position), type, modifier, CastContext.Explicit, truncates, position);
             }
 
             if (operand is ParameterValue parameter)
@@ -179,14 +186,15 @@ internal sealed class TypeBinder(BindContext plan)
 
         if (CastTable.TryFind(operand.Type, type, castContext, out SqlCast? cast))
         {
-            return Fold(new CastValue(operand, type.Collation is null ? cast : cast with { Target = type }, modifier,
-                castContext == CastContext.Explicit));
+            if (!truncates && modifier >= 0 && operand.Type.IsString && type.IsArray)
+                cast = cast with { Body = (arguments, context) => type.Format.Parse(arguments[0].Text, modifier, context) };
+            return Fold(new CastValue(operand, type.Collation is null ? cast : cast with { Target = type }, modifier, truncates));
         }
 
         // The programs of released versions may store ARRAY[…] of a domain over an array as two dimensions.
         return castContext == CastContext.Assignment && operand is ArrayValue { Type: { ElementDomain: not null, Element: { } row } }
             && operand.Operands[0].Type == row
-            ? ConvertBase(new ArrayValue(row, operand.Operands), type, modifier, castContext, position) : null;
+            ? ConvertBase(new ArrayValue(row, operand.Operands), type, modifier, castContext, truncates, position) : null;
     }
 
     private ConstantValue ParseLiteral(ConstantValue literal, SqlType type, int modifier, bool isExplicit, int position)
@@ -204,7 +212,10 @@ internal sealed class TypeBinder(BindContext plan)
 
             // PostgreSQL stores the oid for a literal such as 's.t'::regclass, so using a definition needs no privilege on that schema.
             bool isStored = literal.IsStored || plan is not { View: null, Parameters.Variables: null };
-            SqlValue value = type.Format.Parse(literal.Value.Text, modifier, isStored && (type.Element ?? type).Format is ObjectNameFormat
+
+            // The modifier of an interval gives a number its unit. Any other is applied below, where a cast may truncate.
+            int fields = (type.Element ?? type) == SqlTypes.Interval ? modifier : TypeModifier.None;
+            SqlValue value = type.Format.Parse(literal.Value.Text, fields, isStored && (type.Element ?? type).Format is ObjectNameFormat
                 ? ForLiterals with { SkipsPrivilegeChecks = true } : ForLiterals);
             NoteLiteral(literal, type, value);
             return new ConstantValue(type, TypeModifier.Apply(type, value, modifier, isExplicit), modifier);
@@ -257,8 +268,10 @@ internal sealed class TypeBinder(BindContext plan)
             : (type.Element ?? type.RangeElement ?? type.MemberRange) is { } part && Holds(StackGuard.Descend(part), category));
 
     /// <summary>Folds a constant unless it is to be printed. The oid in <c>nextval(16390)</c> is printed as a name even then.</summary>
+    /// <remarks>Folding always gives the present results, so it is left out where the former ones are wanted.</remarks>
     public BoundExpression Fold(BoundExpression expression) =>
-        plan.Written is { Folds: false } && expression.Type != SqlTypes.RegClass ? expression : FoldAlways(expression);
+        (plan.Written is { Folds: false } && expression.Type != SqlTypes.RegClass) || plan.Evaluation.KeepsFormerResults
+            ? expression : FoldAlways(expression);
 
     /// <summary>
     /// Constant folding: evaluates a constant expression at plan time. If evaluation fails, the expression is kept, so that the error is

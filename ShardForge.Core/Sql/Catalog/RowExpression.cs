@@ -40,6 +40,9 @@ internal abstract class RowExpression
     /// <summary>Whether the expression turns a float into text, in which versions before 0.6.0 chose other digits for some.</summary>
     public abstract bool PrintsFloats { get; }
 
+    /// <summary>Whether versions before 0.7 may have given the expression another value, as they did for a numeric power.</summary>
+    public abstract bool HasCorrectedResults { get; }
+
     /// <summary>Whether the expression casts to a domain, or calls a function that may do so.</summary>
     public abstract bool MayCheckDomains { get; }
 
@@ -53,8 +56,10 @@ internal abstract class RowExpression
     public static SqlException NotImmutable(bool isCondition) => new(SqlState.InvalidObjectDefinition,
         $"functions in index {(isCondition ? "predicate" : "expression")} must be marked IMMUTABLE");
 
-    /// <summary>Returns the expression as released versions compute it: from the base types of the columns.</summary>
-    public abstract RowExpression WithBaseTypes();
+    /// <summary>Returns the expression as the release that has built its index computes it.</summary>
+    /// <param name="keepsDomains">False to compute it from the base types of the columns.</param>
+    /// <param name="keepsFormerResults">See <see cref="EvaluationContext.KeepsFormerResults"/>.</param>
+    public abstract RowExpression AsBuilt(bool keepsDomains, bool keepsFormerResults);
 
     public abstract SqlValue Evaluate(SqlValue[] row);
 

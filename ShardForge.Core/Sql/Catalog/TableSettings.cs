@@ -36,6 +36,12 @@ internal enum IndexMarks
 
     /// <summary>The keys of a hash index have a digest in place of a long value. Those that version 0.5 has built do not.</summary>
     Digests = 32,
+
+    /// <summary>
+    /// The entries are computed with the results that version 0.7 has corrected (<see cref="RowExpression.HasCorrectedResults"/>), and the
+    /// keys of a jsonb expression begin with the empty array.
+    /// </summary>
+    Corrected = 64,
 }
 
 /// <summary>

@@ -2,6 +2,7 @@ using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -67,4 +68,10 @@ internal interface IOpenCursor
 
     /// <summary>Returns the primary key of the row that the cursor stands on, and then its <c>xmin</c>.</summary>
     ReadOnlySpan<SqlValue> KeyIn(Table table);
+
+    /// <summary>What the transaction has done to the keys of the cursor's rows. Null if they cannot change.</summary>
+    MovedRows? Moves { get; }
+
+    /// <summary>What <see cref="KeyIn"/> returns, but with the key that the running statement has followed the row to.</summary>
+    SqlValue[]? Followed { get; set; }
 }

@@ -50,6 +50,8 @@ internal sealed class BoundRowExpression : RowExpression
         UsesRowType = plan.Names.Columns.Exists(static used => used.Column is null)
             || plan.Objects.Exists(static used => (used.Oid & CatalogTypes.RowBit) != 0);
         Routines = plan.CalledRoutines;
+        HasCorrectedResults = plan.HasCorrectedResults || Routines.Any(routine => !SelfContainedRoutines.KnowAllCalls(routine, plan,
+            static each => CorrectedResults.MayBeIn(each.Body) ? null : SelfContainedRoutines.CallsOf(each) ?? []));
         if (Routines.Count > 0 || plan.Catalog.Defined.TextSearch != TextSearchCatalog.BuiltIn)
         {
             string owner = plan.Catalog.Security.GetOwner(Oids.Of(table.Id)).Name;
@@ -74,6 +76,8 @@ internal sealed class BoundRowExpression : RowExpression
     public override int Modifier => Value.Modifier;
 
     public override bool UsesRowType { get; }
+
+    public override bool HasCorrectedResults { get; }
 
     public override IEnumerable<SqlFunction> Calls => CallsOf(Value);
 
@@ -113,8 +117,9 @@ internal sealed class BoundRowExpression : RowExpression
             : function.Arguments.Any(PolymorphicTypes.IsArray)
                 && value.Operands.Any(static each => each.DeclaredType.ParentModifier >= 0)));
 
-    public override RowExpression WithBaseTypes() =>
-        new BoundRowExpression(_table, _text, _isCondition, _settings, keepsDomains: false) { Value = Value };
+    public override RowExpression AsBuilt(bool keepsDomains, bool keepsFormerResults) => new BoundRowExpression(
+        _table, _text, _isCondition, _settings with { KeepsFormerResults = keepsFormerResults }, keepsDomains)
+    { Value = Value };
 
     public override SqlValue Evaluate(SqlValue[] row)
     {

@@ -88,7 +88,8 @@ internal sealed class SubqueryBinder(PlanContext plan)
     private SlotValue BindComparison(
         Expression left, OperatorName symbol, bool isAll, Query query, Scope scope, ExpressionBinder expressions)
     {
-        BoundExpression[] operands = left is RowConstructor row ? expressions.BindAll(row.Fields, scope) : [expressions.Bind(left, scope)];
+        BoundExpression[] operands =
+            left is RowConstructor row ? new RowBinder(plan).BindFields(row, scope) : [expressions.Bind(left, scope)];
         QueryPlan inner = plan.Queries.Plan(query, scope);
         if (inner.Columns.Count != operands.Length)
         {
@@ -109,7 +110,7 @@ internal sealed class SubqueryBinder(PlanContext plan)
         }
 
         BoundExpression comparison = operands is [var only] ? expressions.Operate(symbol, only, inner.Columns[0].Value)
-            : expressions.CompareRows(symbol, operands, [.. inner.Columns.Select(static column => column.Value)]);
+            : new RowComparisons(plan).Compare(symbol, operands, [.. inner.Columns.Select(static column => column.Value)]);
         if (comparison.Type != SqlTypes.Boolean)
             throw new SqlException(SqlState.WrongObjectType, "operator must return boolean", symbol.Position);
         Subquery membership = new(kind, inner, plan.Layout.Allocate())

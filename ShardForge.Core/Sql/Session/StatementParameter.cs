@@ -63,5 +63,6 @@ internal readonly record struct StatementParameter(SqlType Type, SqlValue Value)
 
     public SqlValue ConvertTo(SqlType type, EvaluationContext context) =>
         IsBinary ? ClientValues.Read(ClientEncoding.Find(Value.Integer), type, Value.Bytes, context)
-        : (Type != SqlTypes.Unknown && !IsText) || Value.IsNull ? Value : type.Format.Parse(Value.Text, context);
+        : (Type != SqlTypes.Unknown && !IsText) || Value.IsNull ? Value
+        : type.Format.Parse(Value.Text, type.ModifierOr(TypeModifier.None), context);
 }

@@ -41,6 +41,12 @@ internal sealed record EvaluationContext
     /// <summary>Whether <c>bytea_output</c> is <c>escape</c>.</summary>
     public bool EscapesBytes { get => Changed?.EscapesBytes ?? field; init; }
 
+    /// <summary>
+    /// Whether the powers of a numeric have the scales of versions before 0.7, and BETWEEN and IN compare rows as composite values, as
+    /// those did. An index of such a version is maintained that way until its rebuild, because older nodes may still read it.
+    /// </summary>
+    public bool KeepsFormerResults { get; init; }
+
     /// <summary>The fast paths that the session has switched off, and which the planner therefore does not choose.</summary>
     public FastPaths DisabledFastPaths { get; init; }
 

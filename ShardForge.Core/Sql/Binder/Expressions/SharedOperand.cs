@@ -31,10 +31,20 @@ internal sealed class SharedOperand(BoundExpression operand, BoundExpression bod
     /// </summary>
     public static BoundExpression Bind(BoundExpression operand, Func<BoundExpression, BoundExpression> bindBody)
     {
-        if (!VolatilityCheck.IsVolatile(operand) && operand.Size <= RepeatedNodesMax)
+        if (MayRepeat(operand))
             return bindBody(operand);
         return new SharedOperand(operand, bindBody(new FunctionValue(new ResolvedFunction(s_read, [], operand.Type), [])));
     }
+
+    /// <summary>Does the same for several operands. Only the innermost placeholder has a value, so they share one row.</summary>
+    public static BoundExpression Bind(BoundExpression[] operands, Func<BoundExpression[], BoundExpression> bindBody)
+    {
+        BoundExpression[] shared = Array.FindAll(operands, static each => !MayRepeat(each));
+        return shared.Length == 0 ? bindBody(operands) : Bind(new RowValue(shared), row => bindBody(Array.ConvertAll(operands,
+            each => Array.IndexOf(shared, each) is >= 0 and int at ? new FieldValue(each.Type, each.Modifier, row, at) : each)));
+    }
+
+    private static bool MayRepeat(BoundExpression operand) => !VolatilityCheck.IsVolatile(operand) && operand.Size <= RepeatedNodesMax;
 
     public override SqlValue Evaluate(SqlValue[] row, EvaluationRun run)
     {

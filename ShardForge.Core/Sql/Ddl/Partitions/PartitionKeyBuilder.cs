@@ -52,7 +52,8 @@ internal sealed class PartitionKeyBuilder(DdlContext context)
             throw SqlException.NotSupported("An ICU collation in a partition key", by.Position);
         foreach (KeyColumn column in strategy == PartitionStrategy.Hash ? layout.Columns : [])
             PartitionHash.For(column.Type);
-        return PartitionSteps.With(table, key, new IndexBuilder(context).WithSettings(table, key));
+        IndexBuilder builder = new(context);
+        return PartitionSteps.With(table, key, builder.WithCorrections(builder.WithSettings(table, key)));
     }
 
     private IndexColumn ToKey(Table table, IndexItem item)

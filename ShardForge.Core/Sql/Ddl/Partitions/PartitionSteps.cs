@@ -181,7 +181,7 @@ internal sealed class PartitionSteps(DdlContext context)
                     ForeignKeyBuilder.NamesOf(table)),
             Oid = 0,
             StorageId = 0,
-            Marks = index.Marks & IndexMarks.Digests,
+            Marks = index.Marks & (IndexMarks.Digests | IndexMarks.Corrected),
             Parent = index.Oid,
         });
         return await change.RebuildAsync(table, table with { Indexes = [.. table.Indexes, own], NextPartId = own.Id + 1 })

@@ -118,10 +118,13 @@ internal sealed class TransactionDdl(IDdlSession session, TransactionStore store
     public ValueTask SettleAsync(CancellationToken cancellationToken) => _load?.SettleAsync(cancellationToken) ?? default;
 
     /// <returns>
-    /// The loader, or null if other transactions know the table, if it is a partition, or if a constraint must read the inserted rows.
+    /// The loader, or null if other transactions know the table, if it is a partition, if a constraint must read the inserted rows,
+    /// or if a cursor has to learn of them.
     /// </returns>
     public ITableLoad? FindLoad(Table table) => IsPrivate(table) && table.Parent == 0
         && !table.ForeignKeys.Any(key => key.ReferencedTable == table.Id)
+        && !Array.Exists(store.Rows.Cursors, cursor => cursor.TableId == table.Id)
+        && !Array.Exists(table.Storage.SettingsChecks, static check => check.ScansForDuplicates)
         && !table.Indexes.Any(static index => index.IsCheckedAfterwards) ? _load ??= new TableLoad(this, store) : null;
 
     public ValueTask RebaseAsync(Timestamp before, CancellationToken cancellationToken) => Merge.RebaseAsync(before, cancellationToken);

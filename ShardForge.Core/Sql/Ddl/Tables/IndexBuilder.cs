@@ -85,13 +85,19 @@ internal sealed class IndexBuilder(DdlContext context)
         Verify(table, index);
         if (layout.DependsOnSession)
             throw RowExpression.NotImmutable(isCondition: layout.Condition is { DependsOnSession: true });
-        return WithSettings(table, WithDigests(index));
+        return WithSettings(table, WithCorrections(WithDigests(index)));
     }
 
     /// <summary>Lets a hash index take long values, if all nodes can read it then. Its entries have to be computed afterwards.</summary>
     public TableIndex WithDigests(TableIndex index) =>
         index.IsHash && context.Store.Client.Context.Features.IsAgreed(FeatureLevels.HashDigests)
         ? index with { Marks = index.Marks | IndexMarks.Digests } : index;
+
+    /// <summary>Gives an index the present results, if no older node can read it. Its entries have to be computed afterwards.</summary>
+    public TableIndex WithCorrections(TableIndex index) =>
+        index.IsComputed && !index.Marks.HasFlag(IndexMarks.Corrected)
+            && context.Store.Client.Context.Features.IsAgreed(FeatureLevels.CorrectedIndexes)
+        ? index with { Marks = index.Marks | IndexMarks.Corrected } : index;
 
     /// <summary>Records those of the session's settings that an index depends on. Its entries have to be computed afterwards.</summary>
     public TableIndex WithSettings(Table table, TableIndex index)

@@ -280,7 +280,7 @@ internal sealed class TableBuilder
                 Id = index.IsPrimary ? TableIndex.PrimaryId : _nextPartId++,
                 Name = _context.ChooseName(_schema, parts, _indexes.Select(static other => other.Name)),
                 Oid = 0,
-                Marks = index.Marks & (IndexMarks.DeferrablePrimary | IndexMarks.Digests),
+                Marks = index.Marks & (IndexMarks.DeferrablePrimary | IndexMarks.Digests | IndexMarks.Corrected),
                 Parent = 0,
                 Columns = [.. index.Columns.Select(column => column with { ColumnId = ids.GetValueOrDefault(column.ColumnId) })],
                 Included = [.. index.Included.Select(id => ids[id])],

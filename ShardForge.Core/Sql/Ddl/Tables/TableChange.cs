@@ -30,6 +30,7 @@ internal sealed class TableChange(DdlContext context)
         VirtualColumnRules.Require(table);
         foreach (TableIndex index in table.Indexes)
             IndexBuilder.Verify(table, index);
+        table = WithCorrections(table, index => rewrite is not null || RowConversion.IsNew(old, index));
         table = WithDataVersions(table, index => rewrite is not null || RowConversion.IsNew(old, index));
         table = WithCollationVersions(table, index => rewrite is not null || RowConversion.IsNew(old, index));
         table = await new TableRebuild(context, old, table, rewrite).RunAsync().ConfigureAwait(false);
@@ -41,6 +42,15 @@ internal sealed class TableChange(DdlContext context)
     /// <summary>Checks all rows against a foreign key that the table already has.</summary>
     public ValueTask<Table> RevalidateAsync(Table table, ForeignKey key) =>
         RebuildAsync(table with { ForeignKeys = [.. table.ForeignKeys.Where(each => each.Id != key.Id)] }, table);
+
+    // The rows of a partitioned table stay where its key has put them.
+    private Table WithCorrections(Table table, Func<TableIndex, bool> isFilled)
+    {
+        IndexBuilder builder = new(context);
+        TableIndex[] indexes =
+            [.. table.Indexes.Select(index => isFilled(index) && !index.IsPartitionKey ? builder.WithCorrections(index) : index)];
+        return indexes.SequenceEqual(table.Indexes) ? table : table with { Indexes = indexes };
+    }
 
     private static Table WithCollationVersions(Table table, Func<TableIndex, bool> isFilled)
     {

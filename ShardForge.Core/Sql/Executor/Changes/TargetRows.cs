@@ -42,6 +42,8 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
     /// </summary>
     public async IAsyncEnumerable<List<SqlValue[]>> ReadAsync(StatementRun run, SqlValue[] seed)
     {
+        if (Cursor is not null && !await CurrentRow.FollowAsync(run.Session.GetCursor(Cursor), target.Table, run).ConfigureAwait(false))
+            yield break;
         using StatementMemory.Share memory = run.Memory.OpenForSpilling();
         HashSet<byte[]> seen = new(ByteOrder.Instance);
         if (run.IsRowByRow)
@@ -230,10 +232,7 @@ internal sealed class TargetRows(PlanNode source, LockedTable target, RowRecheck
         if (!areInOrder)
             Array.Sort(wanted, places, Comparer<RowToLock>.Create(static (left, right) => ByteOrder.Instance.Compare(left.Key, right.Key)));
 
-        // WHERE CURRENT OF means the row that the cursor read, and not a later row with the same key.
-        Timestamp? since = Cursor is not null && run.Session.GetCursor(Cursor) is { LocksRows: false } cursor
-            ? cursor.ReadAt : null;
-        LockedRow[] locked = await RowVersions.LockAsync(wanted, run, since).ConfigureAwait(false);
+        LockedRow[] locked = await RowVersions.LockAsync(wanted, run).ConfigureAwait(false);
         RowState[] states = new RowState[locked.Length];
         for (int i = 0; i < locked.Length; i++)
         {

@@ -17,6 +17,7 @@ internal sealed class WindowPartition(WindowCall call, WindowRows rows, Statemen
     // The first row that a later result may read, apart from what the objects above need.
     private long _neededFrom;
     private long _next;
+    private (long First, long Count)? _tiles;
 
     /// <summary>The first row that is still needed.</summary>
     public long NeededFrom =>
@@ -107,13 +108,18 @@ internal sealed class WindowPartition(WindowCall call, WindowRows rows, Statemen
     }
 
     /// <summary>Computes ntile. If the rows do not divide evenly, the first buckets get one extra row.</summary>
-    private SqlValue Tile(long index)
+    /// <remarks>As in PostgreSQL, the first argument that is not NULL holds for the partition, and the buckets begin at its row.</remarks>
+    private SqlValue Tile(long row)
     {
-        SqlValue argument = Argument(0, index);
-        if (argument.IsNull)
+        if (_tiles is null && Argument(0, row) is { IsNull: false, Integer: var wanted })
+        {
+            _tiles = wanted > 0 ? (row, wanted)
+                : throw new SqlException(SqlState.InvalidTileCount, "argument of ntile must be greater than zero");
+        }
+
+        if (_tiles is not var (first, count))
             return SqlValue.Null;
-        long count = argument.Integer > 0 ? argument.Integer
-            : throw new SqlException(SqlState.InvalidTileCount, "argument of ntile must be greater than zero");
+        long index = row - first;
         long size = rows.Count / count;
         long largerCount = rows.Count % count;
         long inLarger = largerCount * (size + 1);

@@ -114,9 +114,8 @@ internal sealed class ModifyPlanner(PlanContext plan)
 
     private PlanNode PlanSource(ModifyTarget target, List<JoinItem> items, Expression? where, List<BoundExpression> conditions, Scope scope)
     {
-        if (where is CurrentRowOf current)
-            conditions.AddRange(BindCurrentRow(target, current));
-        else if (where is not null)
+        BoundExpression[] currentRow = where is CurrentRowOf current ? [.. BindCurrentRow(target, current)] : [];
+        if (where is not (null or CurrentRowOf))
             conditions.AddRange(Conjunction.Split(plan.Expressions.BindCondition(where, scope, "WHERE")));
         conditions.AddRange(Filter?.Invoke(target, scope, items) ?? []);
 
@@ -126,7 +125,9 @@ internal sealed class ModifyPlanner(PlanContext plan)
         plan.Subqueries.ConditionSubqueries.MoveFrom(scope);
         new KnownBranches(plan).Apply(items, conditions);
         new Unnesting(plan, items, conditions, locksRows: true).Apply(scope);
-        return JoinPlanner.Plan(plan, items, conditions, RowGoal.All).Node;
+
+        // The cursor's row stays its row under another key, so the conditions that find it are not among those that are rechecked.
+        return JoinPlanner.Plan(plan, items, currentRow.Length == 0 ? conditions : [.. conditions, .. currentRow], RowGoal.All).Node;
     }
 
     /// <summary>
@@ -137,12 +138,14 @@ internal sealed class ModifyPlanner(PlanContext plan)
         Table table = target.IsView ? throw SqlException.NotSupported("WHERE CURRENT OF on a view", current.Position) : target.Item.Table;
         if (table.IsPartitioned || table.IsUnion)
             throw SqlException.NotSupported("WHERE CURRENT OF on a table with partitions or children", current.Position);
-        IEnumerable<BoundExpression> key = target.Item.ReadKey().Select((column, i) => Equal(column, i, cursor => cursor.KeyIn(table)[i]));
+        IEnumerable<BoundExpression> key = target.Item.ReadKey().Select((column, i) => Equal(column, i, cursor => KeyOf(cursor)[i]));
 
         // A transaction that has reused a key sees two rows with it (FreedKeys). A cursor on the new row means only that one.
         BoundExpression isOwn = Equal(target.Item.ReadXmin(), -1, cursor =>
-            cursor.KeyIn(table)[^1] is { IsNull: false } xmin && xmin.Integer == cursor.Transaction!.Id ? xmin : SqlValue.Null);
+            KeyOf(cursor)[^1] is { IsNull: false } xmin && xmin.Integer == cursor.Transaction!.Id ? xmin : SqlValue.Null);
         return key.Append(new BooleanTestValue(isOwn, expected: false, isNegated: true));
+
+        ReadOnlySpan<SqlValue> KeyOf(IOpenCursor cursor) => cursor.Followed ?? cursor.KeyIn(table);
 
         BoundExpression Equal(BoundExpression column, int number, Func<IOpenCursor, SqlValue> read) => plan.Expressions.Equal(column,
             new ContextValue(column.Type, TypeModifier.None, $"{current.Cursor}[{number}]",

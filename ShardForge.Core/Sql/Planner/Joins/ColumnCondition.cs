@@ -17,7 +17,8 @@ internal sealed record ColumnCondition(BoundExpression Source, KeyCondition? Equ
     {
         switch (condition)
         {
-            case FunctionValue { Function.Name: ("=" or "<" or "<=" or ">" or ">=") and var symbol, Operands: [var left, var right] }:
+            case FunctionValue { Function.Name: ("=" or "<" or "<=" or ">" or ">=") and var symbol, Operands: [var left, var right] }
+                when symbol == "=" || match.Layout.Columns[position].IsInOrder:
                 return IsKey(left, right, right.Type) ? FromComparison(condition, symbol, right, isReversed: false)
                     : IsKey(right, left, left.Type) ? FromComparison(condition, symbol, left, isReversed: true) : null;
             case ArrayComparisonValue { IsMembership: true, Operands: [var left, var array] } when IsKey(left, array, array.Type.Element!):

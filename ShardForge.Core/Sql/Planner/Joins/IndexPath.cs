@@ -163,7 +163,7 @@ internal sealed class IndexPath
             if (next == columns.Count)
                 return columns.Skip(_equal.Count).All(static column => column.Match.IsNotNull(column.At)) ? isReverse : null;
             (IndexMatch match, int at) = columns[next++];
-            if (match.Layout.Columns[at].HasDigests)
+            if (!match.Layout.Columns[at].IsInOrder)
                 return null;
             IndexColumn stored = match.Layout.Index.Columns[at];
             bool isOpposite = key.IsDescending != stored.IsDescending;

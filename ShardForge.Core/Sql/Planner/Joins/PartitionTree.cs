@@ -123,7 +123,7 @@ internal sealed class PartitionTree(PlanContext plan, TableItem root)
         plan.NoteRelation(table.Id);
         PartitionMap map = PartitionMap.Of(plan.Catalog, table.Id);
         IndexMatch key = new(ItemOf(table), table.GetPartitionKey());
-        PartitionFilter filter = FindFilter(key, key.FitsSession(plan) ? conditions : []);
+        PartitionFilter filter = FindFilter(key, key.FitsSession(plan) && !key.Layout.HasFormerResults ? conditions : []);
         bool[] marks = filter.Apply(map, seed: null, EvaluationRun.ForConstants);
         bool isLate = filter.Reads.Any(static value => !value.IsConstant);
         double count = Math.Max(marks.Count(static mark => mark), 1);

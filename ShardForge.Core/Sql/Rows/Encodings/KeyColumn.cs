@@ -9,6 +9,12 @@ internal readonly record struct KeyColumn(SqlType Type, bool IsDescending, bool 
     /// <summary>Whether a long value is replaced by its digest, so that the keys serve only equality and cannot be decoded.</summary>
     public bool HasDigests { get; init; }
 
+    /// <summary>Whether a jsonb column gives the empty array the lowest key. Otherwise that key is among those of other arrays.</summary>
+    public bool PutsEmptyArrayFirst { get; init; }
+
+    /// <summary>Whether the keys sort like their values, and so serve ranges and ORDER BY.</summary>
+    public bool IsInOrder => !HasDigests && (PutsEmptyArrayFirst || !Type.Contains(SqlTypes.Jsonb.Oid));
+
     public static KeyColumn Ascending(SqlType type) => new(type, IsDescending: false, IsNullsFirst: false);
 
     public static KeyColumn Descending(SqlType type) => new(type, IsDescending: true, IsNullsFirst: true);

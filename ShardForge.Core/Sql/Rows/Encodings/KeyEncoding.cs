@@ -28,6 +28,7 @@ namespace ShardForge.Sql.Rows.Encodings;
 /// interval                 16 bytes of microseconds, sign flipped; a month has 30 days
 /// enum                     its sort position, as an integer
 /// inet, cidr; arrays, …    as bytea: see NetworkAddress and ContainerKey
+/// jsonb [] of expressions  as an empty bytea: see KeyColumn.PutsEmptyArrayFirst
 /// citext, …                as bytea: the sort key of an IKeyedFormat
 /// NULL                     FF, which sorts last; 00 for NULLS FIRST
 /// long, in a hash index    FE, the SHA-256 of an encoding of more than 128 bytes
@@ -66,7 +67,10 @@ internal static class KeyEncoding
         }
 
         int start = key.WrittenCount;
-        AppendAscending(key, column.Type, value);
+        if (column.PutsEmptyArrayFirst && value.Json.IsEmptyArray)
+            AppendAscending(key, SqlTypes.Bytea, SqlValue.From(Array.Empty<byte>()));
+        else
+            AppendAscending(key, column.Type, value);
         if (column.IsDescending)
             Complement(key, start);
         else if (column.HasDigests && key.WrittenCount - start > UndigestedLength)

@@ -36,6 +36,9 @@ internal sealed class RowLocker(TransactionStore store)
 
     public RowTraces Traces { get; set; }
 
+    /// <summary>The notes of the open cursors that WHERE CURRENT OF may name.</summary>
+    public MovedRows[] Cursors { get; set; } = [];
+
     /// <summary>The row that an autocommit statement has taken from <see cref="RowGuesses"/>, or null if it has guessed none.</summary>
     public KeyToLock? Guessed { get; private set; }
 

@@ -35,13 +35,13 @@ internal static class RowVersions
     /// <exception cref="TransactionConflictException">A row has changed since a REPEATABLE READ or SERIALIZABLE snapshot.</exception>
     /// <exception cref="SqlException">27000: a function called by the statement has modified a row that the statement is about to
     /// modify.</exception>
-    public static async ValueTask<LockedRow[]> LockAsync(IReadOnlyList<RowToLock> rows, IWriteRun run, Timestamp? since = null)
+    public static async ValueTask<LockedRow[]> LockAsync(IReadOnlyList<RowToLock> rows, IWriteRun run)
     {
         KeyToLock[] keys = new KeyToLock[rows.Count];
         for (int i = 0; i < keys.Length; i++)
             keys[i] = KeyOf(rows[i]);
         RowLockResult[] results = await run.Transaction.Rows
-            .LockAsync(keys, since ?? run.View.ReadAt, knowsValues: rows is [{ Value: not null }, ..], stopsAtDuplicate: false,
+            .LockAsync(keys, run.View.ReadAt, knowsValues: rows is [{ Value: not null }, ..], stopsAtDuplicate: false,
                 run.Cancellation).ConfigureAwait(false);
         LockedRow[] locked = new LockedRow[keys.Length];
         for (int i = 0; i < locked.Length; i++)

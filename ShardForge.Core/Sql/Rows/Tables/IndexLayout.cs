@@ -62,9 +62,19 @@ internal sealed class IndexLayout
             : [.. index.Columns.Select((column, i) => OperatorClasses.Get(method, column.OperatorClass, Columns[i].Type))];
         DataVersion = IndexDataVersion.Of([.. Expressions, Condition], Classes.Any(static each => each.Tokens == TokenScheme.Trigrams));
 
+        bool isCorrected = index.Marks.HasFlag(IndexMarks.Corrected);
+        for (int i = 0; i < Columns.Length && isCorrected; i++)
+            Columns[i] = Columns[i] with { PutsEmptyArrayFirst = Expressions[i]?.Type == SqlTypes.Jsonb };
+        HasFormerResults = !isCorrected && Expressions.Append(Condition).Any(static each => each is { HasCorrectedResults: true });
+
         // Until its rebuild, such an index is maintained as it was built. Older nodes read it, and its keys may violate the domain.
-        if (IndexDataVersion.HasDomains(DataVersion) && !IndexDataVersion.HasDomains(index.DataVersion))
-            (Expressions, Condition) = (Array.ConvertAll(Expressions, static each => each?.WithBaseTypes()), Condition?.WithBaseTypes());
+        bool keepsDomains = !IndexDataVersion.HasDomains(DataVersion) || IndexDataVersion.HasDomains(index.DataVersion);
+        if (HasFormerResults || !keepsDomains)
+        {
+            Expressions = Array.ConvertAll(Expressions, each => each?.AsBuilt(keepsDomains, HasFormerResults));
+            Condition = Condition?.AsBuilt(keepsDomains, HasFormerResults);
+        }
+
         CollationVersion = IndexCollations.VersionOf(Columns.Select(static column => column.Type)
             .Concat(Expressions.Append(Condition).SelectMany(static each => each?.Types ?? [])));
         if (index.CollationVersion is not null && CollationVersion is not null && CollationVersion != index.CollationVersion)
@@ -125,10 +135,18 @@ internal sealed class IndexLayout
     /// <summary>The Unicode and time zone data with which this node computes entries, or null if it needs none.</summary>
     public string? DataVersion { get; }
 
-    /// <summary>
-    /// Whether entries may have been computed with other Unicode or time zone data. Queries do not read such an index until it is rebuilt.
-    /// </summary>
-    public bool IsOutdated => DataVersion is not null && DataVersion != Index.DataVersion;
+    /// <summary>Whether entries may have been computed with other Unicode or time zone data.</summary>
+    public bool HasOtherData => DataVersion is not null && DataVersion != Index.DataVersion;
+
+    /// <summary>Whether entries may have results that version 0.7 has corrected (<see cref="IndexMarks.Corrected"/>).</summary>
+    public bool HasFormerResults { get; }
+
+    /// <summary>Whether entries may differ from what a query computes. Queries do not read such an index until it is rebuilt.</summary>
+    public bool IsOutdated => HasOtherData || HasFormerResults;
+
+    /// <summary>Whether a rebuild with <see cref="IndexMarks.Corrected"/> would let the index serve more queries.</summary>
+    public bool AwaitsCorrection => HasFormerResults || (!Index.IsHash && Inverted is null
+        && Columns.Where((column, i) => Expressions[i]?.Type == SqlTypes.Jsonb && !column.PutsEmptyArrayFirst).Any());
 
     /// <summary>The version of ICU with which this node computes keys, or null if it needs none.</summary>
     public string? CollationVersion { get; }

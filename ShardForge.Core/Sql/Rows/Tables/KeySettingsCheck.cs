@@ -13,41 +13,41 @@ internal sealed class KeySettingsCheck(Table table, IndexLayout layout)
 {
     private IndexLayout? _ofLastWriter;
 
+    /// <summary>
+    /// Whether this is a unique index of a release that recorded no settings. Its rows were never checked, so a writer with other settings
+    /// has to scan them for duplicates (<see cref="OutdatedEntries"/>).
+    /// </summary>
+    public bool ScansForDuplicates => layout.Index is { IsUnique: true, Settings: null };
+
+    /// <summary>Returns the index as a writer's settings would compute it, or null if those are the index's own.</summary>
+    /// <remarks>Its keys are guard keys (<see cref="TableStorage"/>), which can be locked without meeting an entry.</remarks>
+    public IndexLayout? FindLayoutOf(EvaluationContext writer) =>
+        writer.Host is null || IndexSettings.AreSame(layout.Dependence, layout.Settings, writer) ? null
+        : _ofLastWriter is { } known && IndexSettings.AreSame(layout.Dependence, known.Settings, writer) ? known
+        : _ofLastWriter = new IndexLayout(table,
+            layout.Index with { Settings = IndexSettings.Of(layout.Dependence, writer), StorageId = -layout.Index.StorageId },
+            table.Storage.LayoutOf(table.PrimaryKey));
+
     /// <summary>Checks a new row, or the new version of <paramref name="old"/>.</summary>
     /// <exception cref="SqlException">55000: the keys differ.</exception>
     public void Run(SqlValue[] row, SqlValue[]? old, EvaluationContext writer)
     {
-        if (writer.Host is not { } session || IndexSettings.AreSame(layout.Dependence, layout.Settings, writer)
+        if (ScansForDuplicates || FindLayoutOf(writer) is not { } own
             || (old is not null && Enumerable.Range(0, row.Length).All(i => row[i].IsIdentical(old[i]) || !layout.DependsOn(i))))
         {
             return;
-        }
-
-        if (_ofLastWriter is not { } own || !IndexSettings.AreSame(layout.Dependence, own.Settings, writer))
-        {
-            _ofLastWriter = own = new IndexLayout(table, layout.Index with { Settings = IndexSettings.Of(layout.Dependence, writer) },
-                table.Storage.LayoutOf(table.PrimaryKey));
         }
 
         if (layout.Includes(row) is var isIn && isIn == own.Includes(row) && (!isIn || HaveSameKey(own, row)))
             return;
         string problem = $"index \"{layout.Index.Name}\" is computed with {Describe(layout)}, "
             + $"but the row has another key with {Describe(own)}";
-        string remedy = $"Write with the settings of the index, or run REINDEX INDEX {Identifiers.Quote(layout.Index.Name)} with yours.";
-
-        // An index of an earlier release cannot take other settings before the upgrade is finished, and its writers have to go on.
-        if (layout.Index.Settings is null)
-        {
-            session.NoticeOnce(SqlState.NotInRequiredState, $"{problem}, so duplicates can be missed. {remedy}");
-            return;
-        }
-
         throw new SqlException(SqlState.NotInRequiredState, problem)
         {
             SchemaName = table.Schema,
             TableName = table.Name,
             ConstraintName = layout.Index.Name,
-            Hint = remedy,
+            Hint = $"Write with the settings of the index, or run REINDEX INDEX {Identifiers.Quote(layout.Index.Name)} with yours.",
         };
     }
 

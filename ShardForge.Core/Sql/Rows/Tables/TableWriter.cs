@@ -129,6 +129,8 @@ internal sealed class TableWriter
         _run.Observer?.NoteInsert(_table, row.Values, _store);
         if (_leavesTraces)
             RowTraces.Enter(_store.Transaction, row.Key);
+        TellCursors(from: null, row.Key);
+        _keys?.NoteWriterKeys(old: null, row.Values);
         JournalRecord? record = BeginRecord(JournalAction.Insert, row.Key, row.Key, old: null);
         EndRecord(record, row.Values, PutRow(row.Key, old: null, row.Values));
         NoteVectors(row.Key, row.Values);
@@ -234,9 +236,11 @@ internal sealed class TableWriter
                 RowTraces.Enter(_store.Transaction, key);
             }
 
+            TellCursors(row.Key, key);
             PutRow(row.Key, row.Stored, row: null);
         }
 
+        _keys?.NoteWriterKeys(row.Old, row.New);
         byte[]? replaced = UniqueKeys.IsSame(key, row.Key) ? row.Stored : null;
         SqlValue[] values = RowEncoding.HasLargeValues(replaced) ? Storage.LargeValues.WithKeptPointers(row) : row.New;
         EndRecord(record, values, PutRow(key, replaced, values, keyUpdates));
@@ -263,6 +267,18 @@ internal sealed class TableWriter
                 Put(index, gone, value: null);
             if (written is { } entry)
                 Put(index, entry.Key, entry.Value);
+        }
+    }
+
+    /// <summary>Call before a row takes a key. If the transaction has written that key, the row that had it is gone.</summary>
+    private void TellCursors(byte[]? from, byte[] to)
+    {
+        foreach (MovedRows cursor in _store.Rows.Cursors)
+        {
+            if (cursor.TableId == _table.Id && _store.Transaction.Writes.Contains(to))
+                cursor.Leave(to, to: null);
+            if (cursor.TableId == _table.Id && from is not null)
+                cursor.Leave(from, to);
         }
     }
 

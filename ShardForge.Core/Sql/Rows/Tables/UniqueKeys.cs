@@ -26,6 +26,13 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
 
     private TableStorage Storage => table.Storage;
 
+    /// <summary>The indexes without recorded settings, as this writer would compute them. They have no entries.</summary>
+    private IndexLayout[] OfWriter => field ??= Storage.SettingsChecks.Length == 0 ? [] : [.. Storage.SettingsChecks
+        .Where(static check => check.ScansForDuplicates).Select(check => check.FindLayoutOf(run.Context)).OfType<IndexLayout>()];
+
+    private TableIndex[] Indexes => field ??=
+        OfWriter.Length == 0 ? Storage.UniqueIndexes : [.. OfWriter.Select(static layout => layout.Index), .. Storage.UniqueIndexes];
+
     public bool IsKnown(byte[] key) => _known.ContainsKey(key);
 
     public RowLockResult this[byte[] key] => _known[key];
@@ -45,7 +52,32 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     public StoredEntry? EntryOf(TableIndex index, SqlValue[] row)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
-        return Storage.EntryOf(index, row);
+        return LayoutOf(index).EntryOf(row);
+    }
+
+    private IndexLayout LayoutOf(TableIndex index)
+    {
+        foreach (IndexLayout layout in OfWriter)
+        {
+            if (ReferenceEquals(layout.Index, index))
+                return layout;
+        }
+
+        return Storage.LayoutOf(index);
+    }
+
+    /// <summary>Notes a written row's keys in <see cref="OfWriter"/>. Their tombstones make writers that skip locks conflict.</summary>
+    public void NoteWriterKeys(SqlValue[]? old, SqlValue[] row)
+    {
+        foreach (IndexLayout layout in OfWriter)
+        {
+            if (old is not null && EntryOf(layout.Index, old) is { } given)
+                NoteWritten(given.Key, value: null);
+            if (EntryOf(layout.Index, row) is not { } taken)
+                continue;
+            NoteWritten(taken.Key, taken.Value);
+            run.Transaction.Write(taken.Key, value: null);
+        }
     }
 
     /// <inheritdoc cref="KeySettingsCheck.Run"/>
@@ -68,9 +100,9 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
         CheckSettings(row, old: null);
         if (!table.PrimaryKey.IsHidden && among?.Contains(table.PrimaryKey) != false)
             yield return key;
-        foreach (TableIndex index in Storage.UniqueIndexes)
+        foreach (TableIndex index in Indexes)
         {
-            if (among?.Contains(index) != false && EntryOf(index, row) is { } entry)
+            if (IsAmong(index, among) && EntryOf(index, row) is { } entry)
                 yield return entry.Key;
         }
     }
@@ -83,7 +115,7 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     {
         if (row is not null && Storage.KeyOf(row) is var key && !IsSame(key, oldKey))
             yield return ToLock(key, RowLockKeep.IfAbsent);
-        foreach (TableIndex index in Storage.UniqueIndexes)
+        foreach (TableIndex index in Indexes)
         {
             StoredEntry? before = EntryOf(index, old), after = row is null ? null : EntryOf(index, row);
             if (IsSame(before?.Key, after?.Key) && IsSame(before?.Value, after?.Value))
@@ -112,8 +144,12 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
 
         RowLockResult[] results = keys.Count == 0 ? [] : await run.Transaction.Rows
             .LockAsync(keys, Timestamp.Max, knowsValues: false, stopsAtDuplicate, run.Cancellation).ConfigureAwait(false);
-        if (Storage.OutdatedUniqueIndexes.Length > 0 && keys.Count > 0)
-            await OutdatedEntries.CompleteAsync(table, keys, results, run).ConfigureAwait(false);
+        if (Storage.OutdatedUniqueIndexes.Length + OfWriter.Length > 0)
+        {
+            await OutdatedEntries.CompleteAsync(
+                table, Storage.OutdatedUniqueIndexes.Select(Storage.LayoutOf).Concat(OfWriter), keys, results, run).ConfigureAwait(false);
+        }
+
         _known.EnsureCapacity(results.Length);
         for (int i = 0; i < results.Length; i++)
         {
@@ -165,9 +201,9 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     {
         if (among?.Contains(table.PrimaryKey) != false && !IsSame(key, ownKey) && _known.GetValueOrDefault(key).IsPresent)
             return new RowConflict(table.PrimaryKey, key, key);
-        foreach (TableIndex index in Storage.UniqueIndexes)
+        foreach (TableIndex index in Indexes)
         {
-            if (among?.Contains(index) == false || EntryOf(index, row) is not { } entry
+            if (!IsAmong(index, among) || EntryOf(index, row) is not { } entry
                 || _known.GetValueOrDefault(entry.Key).Value is not { } value)
             {
                 continue;
@@ -177,7 +213,7 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
             // duplicate itself.
             if (!index.IsNullsNotDistinct && HasNull(index, row))
                 continue;
-            byte[] other = Storage.RowKeyOf(index, entry.Key, value);
+            byte[] other = LayoutOf(index).RowKeyOf(entry.Key, value);
             if (!IsSame(other, ownKey))
                 return new RowConflict(index, entry.Key, other);
         }
@@ -213,7 +249,9 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     }
 
     private bool HasNull(TableIndex index, SqlValue[] row) =>
-        Enumerable.Range(0, index.Columns.Count).Any(i => Storage.LayoutOf(index).ValueOf(i, row).IsNull);
+        Enumerable.Range(0, index.Columns.Count).Any(i => LayoutOf(index).ValueOf(i, row).IsNull);
+
+    private static bool IsAmong(TableIndex index, IReadOnlyList<TableIndex>? among) => among?.Any(each => each.Id == index.Id) != false;
 
     public static bool IsSame(byte[]? key, byte[]? other) => key is not null && other is not null && key.AsSpan().SequenceEqual(other);
 }

@@ -458,6 +458,7 @@ internal sealed class TransactionStore : StoreView
         object? schema = Schema?.Mark;
         SortedMap catalogRows = Uncommitted?.Writes ?? SortedMap.Empty;
         RowTraces traces = Rows.Traces;
+        (MovedRows Cursor, MovedRows.Notes State)[] moved = [.. Rows.Cursors.Select(static each => (each, each.State))];
         ImmutableStack<(AuditActor, string)> audited = AuditedDdl;
         Journal?.Order?.Abandon();
         TransactionJournal.Progress journal = Journal?.State ?? default;
@@ -466,6 +467,7 @@ internal sealed class TransactionStore : StoreView
         return () =>
         {
             Rows.Traces = traces;
+            Array.ForEach(moved, static each => each.Cursor.State = each.State);
             AuditedDdl = audited;
             Journal?.State = journal;
             _claims?.RollBackTo(claimCount);

@@ -1,6 +1,7 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Executor;
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
@@ -59,6 +60,10 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     /// </summary>
     public Table? Table { get; init; }
 
+    public MovedRows? Moves { get; private set; }
+
+    public SqlValue[]? Followed { get; set; }
+
     /// <summary>Whether the query has a locking clause such as FOR UPDATE.</summary>
     public bool LocksRows { get; init; }
 
@@ -68,6 +73,13 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
     public required long[] Relations { get => source is { RunsWhole: true, StepCount: > 0, IsRunning: false } ? [] : field; init; }
 
     private long KnownCount => _droppedCount + _rows.Count;
+
+    /// <summary>Has the transaction report changed keys from now on.</summary>
+    public void Open()
+    {
+        if (Table is { PrimaryKey.IsHidden: false } && Transaction is { Rows: var rows })
+            rows.Cursors = [.. rows.Cursors, Moves = new MovedRows(Table.Id)];
+    }
 
     /// <returns>The fetched rows and their count. For MOVE, the list may be empty.</returns>
     /// <exception cref="SqlException">55000: the cursor cannot move back that far, or its query has failed earlier.</exception>
@@ -224,6 +236,8 @@ internal sealed class Cursor(IReadOnlyList<ResultColumn> columns, CursorSource s
 
     public async ValueTask DisposeAsync()
     {
+        if (Moves is not null && Transaction is { Rows: var rows })
+            rows.Cursors = Array.FindAll(rows.Cursors, each => each != Moves);
         await source.DisposeAsync().ConfigureAwait(false);
         _memory.Dispose();
     }

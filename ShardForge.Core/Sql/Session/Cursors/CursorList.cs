@@ -55,7 +55,11 @@ internal sealed class CursorList(SessionTransaction transaction)
     /// <summary>Counts a FOR loop over a query, which in PostgreSQL uses up a name.</summary>
     public void SkipName() => NameCount++;
 
-    public void Add(Cursor cursor) => _cursors.Add(cursor.Name, cursor);
+    public void Add(Cursor cursor)
+    {
+        _cursors.Add(cursor.Name, cursor);
+        cursor.Open();
+    }
 
     /// <returns>The rollback action, which ends all cursors and portals that were created after this call.</returns>
     public Action SetSavepoint()

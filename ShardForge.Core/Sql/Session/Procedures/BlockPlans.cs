@@ -26,7 +26,8 @@ internal sealed class BlockPlanCache
         Key key = new(trigger?.TriggerId ?? 0, trigger?.RelationOid ?? 0, evaluation.Server?.User.Oid ?? 0, settings?.Key,
             settings?.VariableConflict, evaluation.SearchPath, inputs, evaluation.IsReferentialAction, checksVariables)
         {
-            Literals = settings is null ? (evaluation.TimeZone.Name, evaluation.DateOrder, evaluation.IntervalStyle) : default,
+            Literals = settings is null
+                ? (evaluation.TimeZone.Name, evaluation.DateOrder, evaluation.IntervalStyle, evaluation.KeepsFormerResults) : default,
         };
         Tuple<Key, BlockPlans>? last = _last;
         if (last is not null && last.Item1.Equals(key))
@@ -55,7 +56,7 @@ internal sealed class BlockPlanCache
         IReadOnlyList<string> Path, IReadOnlyList<SqlType> Inputs, bool IsReferentialAction, bool ChecksVariables)
     {
         /// <summary>For a call from an index, which has no session, the settings with which literals are read.</summary>
-        public (string? Zone, DateOrder Order, IntervalStyle Style) Literals { get; init; }
+        public (string? Zone, DateOrder Order, IntervalStyle Style, bool IsFormer) Literals { get; init; }
 
         public bool Equals(Key other) => Literals == other.Literals
             && Trigger == other.Trigger && Relation == other.Relation && User == other.User && Settings == other.Settings

@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -10,8 +11,8 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Upkeep;
 
-/// <summary>Reports and rebuilds the indexes whose entries were computed with other Unicode or time zone data
-/// (<see cref="IndexLayout.IsOutdated"/>). It runs on the node that leads the catalog's shard, once every node is upgraded.</summary>
+/// <summary>Reports and rebuilds the indexes whose entries were computed with other data or by an earlier release
+/// (<see cref="IndexLayout.IsOutdated"/>). It runs on the node that leads the catalog's shard.</summary>
 /// <remarks>The state is the index's version in the catalog, so a crash only means that the next leader starts again.</remarks>
 internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
 {
@@ -61,7 +62,8 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         [
             .. from table in changed
                from index in table.Indexes
-               where !SchemaNames.IsTemporary(table.Schema) && !table.IsPartitioned && table.Storage.IsOutdated(index)
+               where !SchemaNames.IsTemporary(table.Schema) && !table.IsPartitioned && index.IsComputed
+                   && table.Storage.LayoutOf(index) is { IsOutdated: true } or { AwaitsCorrection: true }
                select (table, index),
         ];
         _upToDate = outdated.Length == 0 ? catalog : null;
@@ -104,8 +106,13 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         string name = NameOf(table, index.Name);
         DatabaseEntry database = table.Catalog!.Databases.Find(table.Catalog.Database)!;
         (DatabaseId, long) key = (database.Id, index.Oid);
-        if (_reported.Add(key))
+        IndexLayout layout = table.Storage.LayoutOf(index);
+        if (layout.IsOutdated && _reported.Add(key))
             LogOutdated(logger, name);
+
+        // Until the upgrade is finished, a rebuild would have to compute the former results again.
+        if (!layout.HasOtherData && !_context.Features.IsAgreed(FeatureLevels.CorrectedIndexes))
+            return;
         (long rounds, long left) = _pauses.GetValueOrDefault(key);
         if (left > 0)
             _pauses[key] = (rounds, left - 1);
@@ -125,7 +132,8 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
     }
 
     [LoggerMessage(EventId = 10111, Level = LogLevel.Warning,
-        Message = "Index {Index} was built with other Unicode or time zone data. Queries do not use it until it is rebuilt")]
+        Message = "Index {Index} was built with other Unicode or time zone data, or with results that this version has corrected. "
+            + "Queries do not use it until it is rebuilt")]
     private static partial void LogOutdated(ILogger logger, string index);
 
     [LoggerMessage(EventId = 10112, Level = LogLevel.Information, Message = "Index {Index} was rebuilt")]
@@ -137,7 +145,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
 
     [LoggerMessage(EventId = 10114, Level = LogLevel.Warning,
         Message = "Index {Index} may depend on the session's settings, and is computed with {Settings}. Sessions with other values do not "
-            + "use it, and if it is unique, it can miss their duplicates. Run REINDEX INDEX with the application's settings")]
+            + "use it, and if it is unique, their writes scan the table. Run REINDEX INDEX with the application's settings")]
     private static partial void LogUnrecorded(ILogger logger, string index, string settings);
 
     [LoggerMessage(EventId = 10115, Level = LogLevel.Warning,

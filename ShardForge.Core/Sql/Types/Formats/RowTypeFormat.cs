@@ -28,15 +28,16 @@ internal sealed class RowTypeFormat(IReadOnlyList<TypeField> fields) : RecordFor
             if (i > 0)
                 Expect(ref rest, ',', text, "Too few columns.");
             if (rest is not [',' or ')', ..])
-                values[i] = Fit(i, _types[i].Format.Parse(ReadField(ref rest, text), context));
+                values[i] = Fit(i, _types[i].Format.Parse(ReadField(ref rest, text), ModifierOf(i), context));
         }
 
         Expect(ref rest, ')', text, "Too many columns.");
         return rest.IsWhiteSpace() ? Create(values) : throw Malformed(text, "Junk after right parenthesis.");
     }
 
-    private SqlValue Fit(int index, SqlValue value) =>
-        TypeModifier.Apply(_types[index], value, fields[index].Type.ModifierOr(fields[index].Modifier), isExplicit: false);
+    private int ModifierOf(int index) => fields[index].Type.ModifierOr(fields[index].Modifier);
+
+    private SqlValue Fit(int index, SqlValue value) => TypeModifier.Apply(_types[index], value, ModifierOf(index), isExplicit: false);
 
     private static void Expect(ref ReadOnlySpan<char> rest, char sign, string text, string fault) =>
         rest = rest.StartsWith(sign) ? rest[1..] : throw Malformed(text, fault);

@@ -112,7 +112,9 @@ internal sealed class JsonbFormat : TypeFormat
         ? SqlValue.From(JsonParser.Parse(TextFormat.ReadText(bytes[1..])))
         : throw new SqlException(SqlState.InvalidBinary, $"unsupported jsonb version number {(bytes.Length == 0 ? 0 : bytes[0])}");
 
-    public override int Compare(SqlValue left, SqlValue right) => left.Json.CompareTo(right.Json);
+    // In PostgreSQL, an empty array sorts before all other values, unless it is inside a document.
+    public override int Compare(SqlValue left, SqlValue right) => left.Json.IsEmptyArray || right.Json.IsEmptyArray
+        ? right.Json.IsEmptyArray.CompareTo(left.Json.IsEmptyArray) : left.Json.CompareTo(right.Json);
 
     public override int Hash(SqlValue value) => HashOf(value.Json);
 

@@ -1,4 +1,3 @@
-using System.Globalization;
 using System.Text;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Json;
@@ -63,14 +62,11 @@ internal static class JsonFunctions
             if (step.IsNull || json is null || JsonParser.Split(json) is null)
                 return null;
             bool isArray = json.AsSpan().TrimStart()[0] == '[';
-            json = !isArray ? Member(json, step.Text) : TryParseIndex(step.Text, out long index) ? Element(json, index) : null;
+            json = !isArray ? Member(json, step.Text) : JsonValue.TryParseIndex(step.Text, out int index) ? Element(json, index) : null;
         }
 
         return json;
     }
-
-    private static bool TryParseIndex(string text, out long index) =>
-        long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out index);
 
     private static SqlValue ToJson(string? json) => json is null ? SqlValue.Null : SqlValue.From(json);
 

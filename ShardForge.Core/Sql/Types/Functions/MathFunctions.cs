@@ -84,7 +84,8 @@ internal static class MathFunctions
     private static void AddNumerics(FunctionCatalog catalog)
     {
         AddNumeric(catalog, "sqrt", NumericSeries.Sqrt);
-        AddSeries(catalog, "exp", NumericSeries.Exp);
+        catalog.Add("exp(numeric) numeric", static (arguments, context) =>
+            SqlValue.From(NumericSeries.Exp(arguments[0].Numeric, context.KeepsFormerResults, context.GetCancellation())));
         AddSeries(catalog, "ln", NumericSeries.Ln);
         AddSeries(catalog, "log", static (value, cancellation) => NumericSeries.Log(SqlNumeric.From(10), value, cancellation));
         AddSeries(catalog, "log10", static (value, cancellation) => NumericSeries.Log(SqlNumeric.From(10), value, cancellation));
@@ -94,7 +95,8 @@ internal static class MathFunctions
             static (arguments, context) =>
                 SqlValue.From(NumericSeries.Log(arguments[0].Numeric, arguments[1].Numeric, context.GetCancellation())));
         FunctionBody power = static (arguments, context) =>
-            SqlValue.From(NumericSeries.Power(arguments[0].Numeric, arguments[1].Numeric, context.GetCancellation()));
+            SqlValue.From(
+                NumericSeries.Power(arguments[0].Numeric, arguments[1].Numeric, context.KeepsFormerResults, context.GetCancellation()));
         catalog.Add("power(numeric, numeric) numeric", power);
         catalog.Add("pow(numeric, numeric) numeric", power);
         catalog.AddOperator("^(numeric, numeric) numeric", power);

@@ -31,7 +31,7 @@ internal sealed class NumberTemplateReader(string text, NumberTemplate template)
         if (BigInteger.Abs(value.Digits) >= SqlNumeric.PowerOfTen(template.WholePlaces + (_fractionDigits ?? 0)))
             throw new SqlException(SqlState.NumberOutOfRange, "numeric field overflow");
         return template.Shift == 0 ? value
-            : value * NumericSeries.Power(SqlNumeric.From(10), SqlNumeric.From(-template.Shift), CancellationToken.None);
+            : value * NumericSeries.Power(SqlNumeric.From(10), SqlNumeric.From(-template.Shift), isFormer: false, CancellationToken.None);
     }
 
     private void Read(string piece)

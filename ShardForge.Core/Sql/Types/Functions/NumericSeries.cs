@@ -20,6 +20,9 @@ internal static class NumericSeries
 
     private const double LogOfE = 0.43429448190325182765;
 
+    /// <summary>The digits with which PostgreSQL estimates a result. Close to a power of ten, they decide its scale.</summary>
+    private const double ShortLogOfE = 0.434294481903252;
+
     public static SqlNumeric Sqrt(SqlNumeric value)
     {
         if (value.Sign < 0)
@@ -52,13 +55,14 @@ internal static class NumericSeries
         }
     }
 
-    public static SqlNumeric Exp(SqlNumeric value, CancellationToken cancellationToken)
+    /// <remarks>See <see cref="EvaluationContext.KeepsFormerResults"/> for <paramref name="isFormer"/>.</remarks>
+    public static SqlNumeric Exp(SqlNumeric value, bool isFormer, CancellationToken cancellationToken)
     {
         if (!value.IsFinite)
             return value.IsNaN || value.Sign > 0 ? value : SqlNumeric.Zero;
         if (value.ToDouble() >= ArgumentMax)
             throw SqlNumeric.Overflow();
-        double magnitude = Math.Max(value.ToDouble(), -ArgumentMax) * LogOfE;
+        double magnitude = Math.Max(value.ToDouble(), -ArgumentMax) * (isFormer ? LogOfE : ShortLogOfE);
         int places = ToPlaces(SignificantDigits - (int)magnitude, value.DecimalPlaces);
         int digits = places + GuardDigits + Math.Max((int)magnitude, 0);
         BigInteger result = ExpFixed(Shift(value.Digits, digits - value.DecimalPlaces), digits, cancellationToken);
@@ -103,7 +107,8 @@ internal static class NumericSeries
         }
     }
 
-    public static SqlNumeric Power(SqlNumeric @base, SqlNumeric exponent, CancellationToken cancellationToken)
+    /// <remarks>See <see cref="EvaluationContext.KeepsFormerResults"/> for <paramref name="isFormer"/>.</remarks>
+    public static SqlNumeric Power(SqlNumeric @base, SqlNumeric exponent, bool isFormer, CancellationToken cancellationToken)
     {
         SqlNumeric one = SqlNumeric.From(1);
         if (@base.IsNaN || exponent.IsNaN)
@@ -118,17 +123,17 @@ internal static class NumericSeries
             return PowerOfInfinity(@base, exponent);
 
         int placesMin = Math.Max(@base.DecimalPlaces, exponent.DecimalPlaces);
-        if (@base.Sign == 0)
-            return exponent.Sign == 0 ? one.Round(SignificantDigits) : SqlNumeric.Zero.Round(SignificantDigits);
-        bool isNegative = @base.Sign < 0 && !exponent.Truncate(0).Digits.IsEven;
         bool isInt32 = isWhole && exponent >= SqlNumeric.From(int.MinValue) && exponent <= SqlNumeric.From(int.MaxValue);
+        if (@base.Sign == 0)
+            return (exponent.Sign == 0 ? one : SqlNumeric.Zero).Round(ToPlaces(SignificantDigits, isInt32 && !isFormer ? placesMin : 0));
+        bool isNegative = @base.Sign < 0 && !exponent.Truncate(0).Digits.IsEven;
         double magnitude = MagnitudeOfPower(@base.Abs(), exponent);
         double magnitudeMax = isInt32 ? SqlNumeric.DigitsBeforePointMax : ArgumentMax * LogOfE;
         if (magnitude > magnitudeMax)
             throw SqlNumeric.Overflow();
-        // For a 32-bit integer exponent, the scale does not depend on the result's magnitude.
-        int wanted = isInt32 ? SignificantDigits : SignificantDigits - (int)Math.Max(magnitude, -100_000);
-        int places = ToPlaces(wanted, placesMin);
+        double estimate = isFormer ? isInt32 ? 0 : magnitude
+            : isInt32 ? EstimateWholePower(@base.Abs(), exponent) : EstimatePower(@base.Abs(), exponent, cancellationToken);
+        int places = ToPlaces(SignificantDigits - (int)Math.Max(estimate, -100_000), placesMin);
         if (magnitude < -places - 1)
             return SqlNumeric.Create(BigInteger.Zero, places);
         if (isInt32)
@@ -143,6 +148,22 @@ internal static class NumericSeries
         BigInteger ln = LnFixed(@base.Abs(), digits + exponentDigits, cancellationToken);
         BigInteger size = ExpFixed(Shift(ln * exponent.Digits, -exponent.DecimalPlaces - exponentDigits), digits, cancellationToken);
         return SqlNumeric.Create(isNegative ? -size : size, digits).Round(places);
+    }
+
+    /// <summary>Estimates the base-10 logarithm of a whole power, from the first four base-10,000 digits of its base.</summary>
+    /// <remarks>The estimate sets the scale, so at a power of ten it has to fall on the same side as PostgreSQL's.</remarks>
+    private static double EstimateWholePower(SqlNumeric positive, SqlNumeric exponent)
+    {
+        int dropped = (positive.LeadingDigit().Weight - 3) * 4;
+        return exponent.ToDouble() * (Math.Log10((double)Shift(positive.Digits, -positive.DecimalPlaces - dropped)) + dropped);
+    }
+
+    /// <summary>Does the same for any other power, for which PostgreSQL uses a logarithm of eight significant digits.</summary>
+    private static double EstimatePower(SqlNumeric positive, SqlNumeric exponent, CancellationToken cancellationToken)
+    {
+        int places = Math.Max(8 - WeightOfLn(positive), 0);
+        SqlNumeric ln = SqlNumeric.Create(LnFixed(positive, places + GuardDigits, cancellationToken), places + GuardDigits).Round(places);
+        return (ln * exponent).Round(places).ToDouble() * ShortLogOfE;
     }
 
     // Estimates the base-10 logarithm of the result. A base close to 1 is handled separately, because a double would lose the difference.
@@ -187,7 +208,10 @@ internal static class NumericSeries
 
     private static SqlNumeric PowerOfInfinity(SqlNumeric @base, SqlNumeric exponent)
     {
-        double result = Math.Pow(@base.ToDouble(), exponent.ToDouble());
+        // A double would lose the distance of a base from 1, and the last digit of a long exponent.
+        double size = !@base.IsFinite ? double.PositiveInfinity : 1 + (@base.Abs().CompareTo(SqlNumeric.From(1)) / 2.0);
+        double times = !exponent.IsFinite ? exponent.ToDouble() : exponent.Sign * (exponent.Truncate(0).Digits.IsEven ? 2 : 1);
+        double result = Math.Pow(@base.Sign < 0 ? -size : size, times);
         return double.IsFinite(result) ? SqlNumeric.From((long)result) : result > 0 ? SqlNumeric.Infinity : SqlNumeric.NegativeInfinity;
     }
 

@@ -54,7 +54,8 @@ internal static class RegressionFunctions
         double distanceX = (x * count) - sumX;
         double distanceY = (y * count) - sumY;
         double scale = 1 / (count * sums.Count);
-        return new Moments(count, sumX, sumY, sums.Xx + (distanceX * distanceX * scale), sums.Yy + (distanceY * distanceY * scale),
-            sums.Xy + (distanceX * distanceY * scale));
+        return new Moments(count, sumX, sumY, StatisticFunctions.Check(sums.Xx + (distanceX * distanceX * scale), sums.X, x),
+            StatisticFunctions.Check(sums.Yy + (distanceY * distanceY * scale), sums.Y, y),
+            StatisticFunctions.Check(sums.Xy + (distanceX * distanceY * scale), sums.X, x, sums.Y, y));
     }
 }

@@ -1,3 +1,4 @@
+using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
@@ -65,7 +66,16 @@ internal static class StatisticFunctions
         double sum = moments.Sum + value;
         double distance = (value * count) - sum;
         return new FloatMoments(count, sum, !double.IsFinite(value) ? double.NaN
-            : moments.Count > 0 ? moments.Distances + (distance * distance / (count * moments.Count)) : 0);
+            : moments.Count > 0 ? Check(moments.Distances + (distance * distance / (count * moments.Count)), moments.Sum, value) : 0);
+    }
+
+    /// <summary>Checks a sum of deviations. It is NaN if an input was infinite, and otherwise must not overflow.</summary>
+    internal static double Check(double deviations, params ReadOnlySpan<double> inputs)
+    {
+        if (!double.IsInfinity(deviations))
+            return deviations;
+        return inputs.ContainsAny(double.PositiveInfinity, double.NegativeInfinity) ? double.NaN
+            : throw new SqlException(SqlState.NumberOutOfRange, "value out of range: overflow");
     }
 
     private static SqlValue Finish(FloatMoments moments, bool isSample, bool isRoot)

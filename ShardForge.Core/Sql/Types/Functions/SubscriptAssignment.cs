@@ -79,7 +79,7 @@ internal static class SubscriptAssignment
         StackGuard.Check();
         if (path is not [var key, .. var rest])
             return value;
-        bool isNumber = int.TryParse(key, CultureInfo.InvariantCulture, out int index);
+        bool isNumber = JsonValue.TryParseIndex(key, out int index);
         old ??= isNumber ? new JsonArray([]) : new JsonObject([]);
         if (old is JsonObject members)
             return new JsonObject([.. members.Members.Where(each => each.Key != key), new(key, SetJson(members.Step(key), rest, value))]);

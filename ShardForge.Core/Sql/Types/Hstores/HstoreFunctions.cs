@@ -184,7 +184,7 @@ internal static partial class HstoreFunctions
             (SqlType type, int modifier) = (fields[i].Type.Base, fields[i].Type.ModifierOr(fields[i].Modifier));
             if (Hstore.Of(arguments[1]).TryGet(fields[i].Name, out string? text))
                 row[i] = text is null
-                    ? SqlValue.Null : TypeModifier.Apply(type, type.Format.Parse(text, context), modifier, isExplicit: false);
+                    ? SqlValue.Null : TypeModifier.Apply(type, type.Format.Parse(text, modifier, context), modifier, isExplicit: false);
         }
 
         return (types[0].Format as RowTypeFormat ?? new RowTypeFormat(fields)).Create(row);

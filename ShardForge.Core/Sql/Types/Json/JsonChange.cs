@@ -1,4 +1,3 @@
-using System.Globalization;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Types.Json;
@@ -53,7 +52,7 @@ internal static class JsonChange
 
     private static JsonArray ChangeElement(JsonArray array, ReadOnlySpan<SqlValue> path, JsonValue? changed, Mode mode, int position)
     {
-        if (!int.TryParse(path[0].Text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out int index))
+        if (!JsonValue.TryParseIndex(path[0].Text, out int index))
             throw new SqlException(SqlState.InvalidText, $"path element at position {position} is not an integer: \"{path[0].Text}\"");
         List<JsonValue> items = [.. array.Items];
         int place = index < 0 ? items.Count + index : index;

@@ -74,7 +74,7 @@ internal static class JsonRecords
             JsonValue value = JsonParser.Parse(members[at].Text);
             bool isWhole = value is JsonObject or JsonArray && (type.IsString || type == SqlTypes.Json);
             row[i] = TypeModifier.Apply(type, isWhole
-                ? SqlValue.From(members[at].Text) : Convert(value, type, context, row[i]), modifier, isExplicit: false);
+                ? SqlValue.From(members[at].Text) : Convert(value, type, context, row[i], modifier), modifier, isExplicit: false);
         }
 
         return row;
@@ -84,7 +84,8 @@ internal static class JsonRecords
     /// Converts a JSON value to a column's type, through its text unless the type is jsonb, an array or a composite. Missing fields keep
     /// their values from <paramref name="initial"/>.
     /// </summary>
-    private static SqlValue Convert(JsonValue value, SqlType type, EvaluationContext context, SqlValue initial = default)
+    private static SqlValue Convert(
+        JsonValue value, SqlType type, EvaluationContext context, SqlValue initial = default, int modifier = TypeModifier.None)
     {
         if (value.TypeName == "null")
             return SqlValue.Null;
@@ -95,7 +96,7 @@ internal static class JsonRecords
                 ReadRow(value.ToString(), "cannot populate a row from an array or a scalar", type.Fields!, context, initial));
         if (type.Element is { } element && value is not JsonString)
             return SqlValue.From(ToArray(value, element, context));
-        return type.Format.Parse(value is JsonString text && type != SqlTypes.Json ? text.Value : value.ToString(), context);
+        return type.Format.Parse(value is JsonString text && type != SqlTypes.Json ? text.Value : value.ToString(), modifier, context);
     }
 
     private static SqlArray ToArray(JsonValue value, SqlType element, EvaluationContext context)

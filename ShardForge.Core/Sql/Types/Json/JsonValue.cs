@@ -23,6 +23,8 @@ internal abstract class JsonValue : IComparable<JsonValue>
     /// <summary>The name that <c>jsonb_typeof</c> returns.</summary>
     public abstract string TypeName { get; }
 
+    public bool IsEmptyArray => this is JsonArray array && (Source.IsEmpty ? array.Items.Count == 0 : Source.Span[1] == ']');
+
     protected abstract int Rank { get; }
 
     /// <summary>The canonical text in UTF-8 from which an object or an array was read. It is empty for any other value.</summary>
@@ -69,9 +71,12 @@ internal abstract class JsonValue : IComparable<JsonValue>
     {
         if (this is JsonObject members)
             return members.TryGet(key, out JsonValue? member) ? member : null;
-        return this is JsonArray array && int.TryParse(key, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out int index)
-            ? array.ElementAt(index) : null;
+        return this is JsonArray array && TryParseIndex(key, out int index) ? array.ElementAt(index) : null;
     }
+
+    /// <summary>Reads a path step as an array index. As in PostgreSQL, white space may stand before the number, but not after it.</summary>
+    public static bool TryParseIndex(string step, out int index) =>
+        int.TryParse(step, NumberStyles.AllowLeadingWhite | NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out index);
 
     public int CompareTo(JsonValue? other) => other is null ? 1 : Rank != other.Rank ? Rank.CompareTo(other.Rank) : CompareSame(other);
 
