@@ -28,9 +28,12 @@ internal static class MachineFaults
     {
         if ((await nemesis.AimAsync(target)).Node?.Process is not { } process)
             return;
-        using IDisposable fault = nemesis.Begin(Effects.Outage, $"{process.Name} is paused");
+        bool isSuspended = nemesis.Dice.OneIn(2) && (process.Host.IsSuspendable ??= true);
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"{process.Name} is {(isSuspended ? "suspended" : "paused")}");
         process.Pause();
         await last();
+        if (isSuspended && !process.IsDead)
+            process.Host.LoseSuspendedTime();
 
         // The process often works for a while before it hears what it has missed.
         TimeSpan deafUntil = Scheduler.Now + (nemesis.Dice.OneIn(2) ? nemesis.Dice.AnyScale(3, 200) : TimeSpan.Zero);
@@ -129,6 +132,7 @@ internal static class MachineFaults
     public static async Task JumpClockAsync(Nemesis nemesis)
     {
         Machine[] machines = nemesis.Dice.OneIn(4) ? nemesis.World.Serving : [await nemesis.AimAsync()];
+        machines = Array.FindAll(machines, static machine => !(machine.Host.IsSuspendable ??= false));
         TimeSpan jump = nemesis.Dice.AnyScale(30, TimeSpan.FromDays(1).TotalMilliseconds) * nemesis.Dice.Pick(-1, 1);
 
         // Soon after the start of a cluster, timestamps follow a jump at once (R01), and that ages history and open requests.

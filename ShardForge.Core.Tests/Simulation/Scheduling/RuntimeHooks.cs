@@ -84,13 +84,13 @@ internal static unsafe class RuntimeHooks
     public static long ReadStopwatch()
     {
         Scheduler.Tick();
-        long reading = (Process.Host.Uptime + Process.Host.Time).Ticks * TimeSpan.NanosecondsPerTick;
+        long reading = Process.Host.ReadMonotonicClock().Ticks * TimeSpan.NanosecondsPerTick;
         Probes.Pass(Probes.Clock);
         return reading;
     }
 
     [Hook("System.Environment", "get_TickCount64")]
-    public static long ReadTickCount() => (Process.Host.Uptime + Process.Host.Time).Ticks / TimeSpan.TicksPerMillisecond;
+    public static long ReadTickCount() => Process.Host.ReadMonotonicClock().Ticks / TimeSpan.TicksPerMillisecond;
 
     [Hook("System.DateTime", "get_UtcNow")]
     public static DateTime ReadWallClock() => s_start + Process.Host.Time + Process.Host.WallClockOffset;

@@ -74,8 +74,13 @@ internal sealed class Host(int index)
 {
     public int Index => index;
 
-    /// <summary>The monotonic clock at the start of the run.</summary>
-    public TimeSpan Uptime { get; init; }
+    private TimeSpan _lastReading;
+
+    /// <summary>The monotonic clock at the start of the run, less the time for which it has stood still.</summary>
+    public TimeSpan Uptime { get; set; }
+
+    /// <summary>Whether the clock that fails is the monotonic one, or null while none has. No lease is safe if both fail.</summary>
+    public bool? IsSuspendable { get; set; }
 
     /// <summary>How much faster than the world's time the clocks run, in parts per million.</summary>
     public int Drift { get; init; }
@@ -87,6 +92,11 @@ internal sealed class Host(int index)
 
     /// <summary>The time since the start of the run, by this machine's clocks.</summary>
     public TimeSpan Time => Scheduler.Now + new TimeSpan(Scheduler.Now.Ticks * Drift / 1_000_000);
+
+    public TimeSpan ReadMonotonicClock() => _lastReading = Uptime + Time;
+
+    /// <summary>Lets the monotonic clock go on from its last reading, as after the machine was suspended.</summary>
+    public void LoseSuspendedTime() => Uptime = _lastReading - Time;
 
     public TimeSpan ToWorldTime(TimeSpan delay) => delay - new TimeSpan((long)((Int128)delay.Ticks * Drift / (1_000_000 + Drift)));
 }
