@@ -58,14 +58,22 @@ public sealed class PlainCopyTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_node_without_a_key_joins_an_encrypted_cluster_only_if_the_cluster_allows_it()
+    public async Task A_node_without_a_key_joins_an_encrypted_cluster_only_if_the_cluster_allows_it([Values] bool beginsPlain)
     {
+        bool hasKeys = !beginsPlain;
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(HealthWaits.Mortal with
         {
             Durable = true,
             ShardCount = 1,
-            Configure = static (node, config) => config with { Encryption = node < 3 ? TestKey.Options("a") : null },
+            Configure = (node, config) => config with { Encryption = node < 3 && hasKeys ? TestKey.Options("a") : null },
         });
+        hasKeys = true;
+        for (int node = 0; beginsPlain && node < 3; node++)
+        {
+            await cluster.KillAsync(node);
+            await cluster.RestartAsync(node);
+        }
+
         await Assert.ThatAsync(() => cluster.AddNodeAsync(), Throws.Exception.With.Message.Contains("node.allow-unencrypted"));
         Assert.That((await cluster[0].Admin.GetPurgeAsync()).Nodes, Has.Count.EqualTo(3));
         Assert.That(await cluster[0].Admin.GetSettingHistoryAsync(), Is.Empty);
@@ -76,4 +84,15 @@ public sealed class PlainCopyTests
         await cluster[0].Admin.SetSettingAsync("node.allow-unencrypted", "on");
         Assert.That((await cluster[await cluster.AddNodeAsync()].Admin.GetPurgeAsync()).Nodes, Has.Count.EqualTo(4));
     }
+
+    [Category("Slow")]
+    [Test]
+    public Task A_founder_without_a_key_takes_no_replica_from_encrypted_ones() => Assert.ThatAsync(
+        () => ShardForgeTestCluster.StartAsync(HealthWaits.Mortal with
+        {
+            Durable = true,
+            ShardCount = 1,
+            Configure = static (node, config) => config with { Encryption = node < 2 ? TestKey.Options("a") : null },
+        }),
+        Throws.TypeOf<ConfigurationException>().With.Message.Contains("has no key"));
 }

@@ -124,6 +124,28 @@ public sealed class PurgeTests
     }
 
     [Test]
+    public async Task A_purge_renews_the_statistics_of_every_database_and_names_its_materialized_views()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options);
+        await cluster[0].RunAsync("create database shop");
+        await using ShardForge.Sql.ShardForgeConnection shop = await cluster[1].Sql.ForDatabase("shop").OpenConnectionAsync();
+        string[] statements =
+        [
+            "create table users (id int, mail text) partition by range (id); create table low partition of users default",
+            $"insert into users select n, case n when 1 then '{Gone}' else '{Kept}' || n end from generate_series(1, 50) n",
+            "create materialized view counted as select count(*) from users", "analyze users", "delete from users where id = 1",
+        ];
+        foreach (string statement in statements)
+            await shop.RunAsync(statement);
+        const string Samples = "select histogram_bounds::text from pg_stats where attname = 'mail'";
+        Assert.That(await shop.RunAsync(Samples), Does.Contain(Gone));
+
+        Assert.That((await PurgeAsync(cluster[2])).MaterializedViews, Is.EqualTo(["shop.public.counted"]));
+        Assert.That(await shop.RunAsync(Samples), Does.Contain(Kept).And.Not.Contain(Gone));
+        Assert.That(StoredBytes.Find(Gone, HomeOf(cluster)), Is.Empty);
+    }
+
+    [Test]
     public async Task Existing_data_is_encrypted_node_by_node_and_its_keys_are_rotated_while_clients_write()
     {
         using TempFolder objects = new();

@@ -502,7 +502,7 @@ internal sealed class MetadataService : IAsyncDisposable
                 return;
 
             // The member that has admitted the node may have come up after the search had checked this.
-            EncryptedNodes.CheckJoin(state, _options);
+            EncryptedNodes.CheckJoin(state, _options.NodeId, _options.IsEncrypted);
             await _files.SaveRecordAsync(state).ConfigureAwait(false);
             ClusterFormation unformed = _formation;
             Volatile.Write(ref _formation, NewFormation(state));

@@ -3,6 +3,7 @@ using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Members;
+using ShardForge.Metadata.Settings;
 using ShardForge.Node.Membership;
 
 namespace ShardForge.Node;
@@ -130,6 +131,9 @@ internal sealed class BringUp(
             if (!core.Directory.Log.WasCreated(hosted.Replica))
                 missing.Add(hosted);
         }
+
+        if (missing.Count > 0)
+            EncryptedNodes.CheckJoin(record, core.NodeId, hasKey: core.Keys is not null);
 
         // The logs are created in parallel, so that one fsync makes them all durable.
         await Task.WhenAll(missing.Select(async hosted =>

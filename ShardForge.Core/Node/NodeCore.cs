@@ -11,6 +11,7 @@ using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Members;
 using ShardForge.Metadata.Messages;
+using ShardForge.Metadata.Settings;
 using ShardForge.Network;
 using ShardForge.Node.Clients;
 using ShardForge.Node.Cold;
@@ -362,7 +363,8 @@ internal sealed class NodeCore
         LogPlace? place = Disks.LogDisk is { IsHome: false } disk ? new(disk.LogDirectory, () => disk.HasRoom, disk.ReportFull) : null;
         Directory = await DataDirectory.OpenAsync(
             Location.Files, Location.Path, Config.NodeId, Config.ClusterName, Config.StorageEngine.Name, options, place,
-            Config.DataDirectory is null ? InMemoryInstance.From(Guid.NewGuid()) : null).ConfigureAwait(false);
+            Config.DataDirectory is null ? InMemoryInstance.From(Guid.NewGuid()) : Keys is null ? null : EncryptedNodes.NewInstance())
+            .ConfigureAwait(false);
         Disks.Start();
     }
 

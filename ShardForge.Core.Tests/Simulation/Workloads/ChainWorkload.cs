@@ -108,7 +108,6 @@ internal sealed class ChainWorkload(Dice dice) : Workload
             Chain = Chain,
             Full = isFull,
             Encryption = _keys[key],
-            Unencrypted = key == 0,
             Range = _ranges[range],
             BytesPerSecond = dice.Pick(0, 50_000),
             Progress = dice.OneIn(2) ? null : new Progress<BackupProgress>(),

@@ -38,7 +38,7 @@ internal sealed class JoinSearch(MetadataOptions options, IReadOnlyList<EndPoint
             ?? Choose(await _inquiry.SurveyAsync(_members.Except(named), cancellationToken).ConfigureAwait(false));
         if (cluster?.State is not { } state)
             return Ask([.. named.Union(_members)]);
-        EncryptedNodes.CheckJoin(state, options);
+        EncryptedNodes.CheckJoin(state, options.NodeId, options.IsEncrypted);
         _members = [.. state.AddressesExcept(options.NodeId)];
         if (state.FindNode(options.NodeId) is not { IsInMemory: false } earlier || earlier.InstanceId == options.InstanceId
             || InMemoryInstance.Is(options.InstanceId) || Replacement.FindHeld(state, earlier) is not [_, ..] held)

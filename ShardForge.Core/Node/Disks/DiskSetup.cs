@@ -2,6 +2,7 @@ using Microsoft.Extensions.Logging;
 using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Metadata.Formats;
+using ShardForge.Metadata.Settings;
 using ShardForge.Storage;
 
 namespace ShardForge.Node.Disks;
@@ -77,7 +78,7 @@ internal static class DiskSetup
             NodeId = config.NodeId,
             ClusterName = config.ClusterName,
             Engine = config.StorageEngine.Name,
-            InstanceId = Guid.NewGuid(),
+            InstanceId = config.Encryption is null ? Guid.NewGuid() : EncryptedNodes.NewInstance(),
         };
         identity.Write(files, home.Path);
         return identity;
