@@ -67,29 +67,47 @@ internal static class StatementText
         return result;
     }
 
-    /// <summary>Whether a text may contain the password or key of a role, <c>crypt</c>, <c>pgp_sym_encrypt</c> or <c>hmac</c>.</summary>
-    public static bool MentionsPassword(ReadOnlySpan<char> text) => text.ContainsAny(s_secretWords);
+    /// <summary>Whether the parameters of a text may have a password, a key, or the value of a custom setting.</summary>
+    public static bool MayHaveSecrets(string text) => text.AsSpan().ContainsAny(s_secretWords) || CustomSettings.AreComputedIn(text);
 
-    /// <summary>Shortens a text, and replaces all its string constants and its comments if it mentions a password.</summary>
+    /// <summary>
+    /// Shortens a text, and replaces the values that it gives to custom settings. If it mentions the password of a role, <c>crypt</c>,
+    /// <c>pgp_sym_encrypt</c> or <c>hmac</c>, all its strings are replaced. A text that was changed also loses its comments.
+    /// </summary>
     /// <remarks>That covers CREATE ROLE also inside a DO block, whose whole body is a string.</remarks>
     public static string WithoutPasswords(string whole, int lengthMax)
     {
         string text = ShortText.Cut(whole, lengthMax);
-        if (!MentionsPassword(whole))
+        bool hidesConstants = CustomSettings.AreComputedIn(whole);
+        bool hidesStrings = hidesConstants || whole.AsSpan().ContainsAny(s_secretWords);
+        if (!hidesStrings && !text.Contains("set", StringComparison.OrdinalIgnoreCase))
             return text;
+        List<Token> tokens = Lexer.Read(text, parameterNames: null, out _);
+        HashSet<int> values = CustomSettings.FindValues(tokens);
         StringBuilder redacted = new();
         int copied = 0;
-        foreach (Token token in Lexer.Read(text, parameterNames: null, out _))
+        for (int i = 0; i < tokens.Count && (hidesStrings || values.Count > 0); i++)
         {
+            Token token = tokens[i];
             if (token.Start < copied)
                 continue;
             AppendGap(token.Start);
 
             // A text that was cut may end inside a string, which is an error token.
-            redacted.Append(token.Kind is TokenKind.String or TokenKind.Error ? "'***'" : text.AsSpan(token.Start..token.End));
+            bool isHidden = values.Contains(i) || token.Kind switch
+            {
+                TokenKind.String => hidesStrings && !CustomSettings.IsNameAt(tokens, i),
+                TokenKind.Error => true,
+                TokenKind.Integer or TokenKind.Decimal or TokenKind.BitString or TokenKind.HexString => hidesConstants,
+                _ => false,
+            };
+            redacted.Append(isHidden ? "'***'" : text.AsSpan(token.Start..token.End));
             copied = token.End;
         }
 
+        Lexer.Return(tokens);
+        if (!hidesStrings && values.Count == 0)
+            return text;
         AppendGap(text.Length);
         return ShortText.Cut(redacted.ToString(), lengthMax);
 

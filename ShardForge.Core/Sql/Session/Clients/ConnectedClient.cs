@@ -1,5 +1,6 @@
 using System.Net;
 using System.Security.Cryptography;
+using ShardForge.Common;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgCatalog;
 using ShardForge.Sql.Rows.Transactions;
@@ -45,7 +46,9 @@ internal sealed class ConnectedClient(SqlSession session, IPEndPoint? address, A
         RunningQuery = text;
 
         // The word "password" may be in the part that is cut off, so a long text is redacted first.
-        _query = text.Length <= QueryLengthMax ? text : StatementText.WithoutPasswords(text, QueryLengthMax);
+        _query = text.Length <= QueryLengthMax ? text
+            : StatementText.MayHaveSecrets(text) ? StatementText.WithoutPasswords(text, QueryLengthMax)
+            : ShortText.Cut(text, QueryLengthMax);
         _stateAt = _queryAt = Now(session);
         _isActive = true;
     }

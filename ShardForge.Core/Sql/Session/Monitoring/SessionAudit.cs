@@ -144,8 +144,11 @@ internal sealed class SessionAudit(SqlSession session)
         {
             // The two texts are masked together, because the arguments of EXECUTE may be the password that the other one mentions.
             text = StatementText.WithoutPasswords(prepared is null ? shape.Text : $"{shape.Text}\nprepared: {prepared.Text}", int.MaxValue);
-            if (StatementMeasure.ShowParameters(session, shape, parameters) is { } values)
+            if (StatementMeasure.ShowParameters(session, shape, parameters) is { } values
+                && !StatementText.MayHaveSecrets(prepared?.Text ?? ""))
+            {
                 text = $"{text}; parameters: {values}";
+            }
         }
         else if (_isOfAdministrator)
         {

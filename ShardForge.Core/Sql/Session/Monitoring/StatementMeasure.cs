@@ -176,7 +176,7 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
     public static string? ShowParameters(SqlSession session, StatementShape shape, StatementParameter[] parameters)
     {
         int lengthMax = session.Settings.View.LogParameterLengthMax;
-        if (lengthMax == 0 || parameters.Length == 0 || StatementText.MentionsPassword(shape.Text))
+        if (lengthMax == 0 || parameters.Length == 0 || StatementText.MayHaveSecrets(shape.Text))
             return null;
         lengthMax = lengthMax < 0 ? StatementTable.TextLengthMax : Math.Min(lengthMax, StatementTable.TextLengthMax);
         return ShortText.Cut(string.Join(", ", parameters.Take(StatementTable.TextLengthMax / 8)
