@@ -78,7 +78,8 @@ internal static class SettingsReader
             options with { SuperuserReservedConnections = value.Count() },
         [nameof(PostgresListenerOptions.ReportFollowersAsStandby)] = static (options, value) =>
             options with { ReportFollowersAsStandby = value.Flag() },
-        [nameof(PostgresListenerOptions.RequireTls)] = static (options, value) => options with { RequireTls = value.Flag() },
+        [nameof(PostgresListenerOptions.RequireTls)] = static (options, value) =>
+            options with { RequireTls = value.IsNull ? null : value.Flag() },
         [nameof(PostgresListenerOptions.CertificateFile)] = static (options, value) =>
             options with { CertificateFile = value.IsNull ? null : value.Text() },
         [nameof(PostgresListenerOptions.KeyFile)] = static (options, value) =>

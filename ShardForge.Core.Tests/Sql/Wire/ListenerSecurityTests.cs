@@ -1,3 +1,6 @@
+using System.Net;
+using System.Net.NetworkInformation;
+using System.Net.Sockets;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Configuration;
@@ -23,7 +26,7 @@ public sealed class ListenerSecurityTests
 
         Assert.That(await AskAsync(node, trusting), Is.EqualTo(1));
         Assert.That(await AskAsync(node, "SSL Mode=Disable").StateAsync(), Is.EqualTo("28000"));
-        Assert.That(await AskAsync(node, $"Host={folder.Path};Port={((System.Net.IPEndPoint)node.PostgresEndPoint!).Port}"), Is.EqualTo(1));
+        Assert.That(await AskAsync(node, $"Host={folder.Path};Port={((IPEndPoint)node.PostgresEndPoint!).Port}"), Is.EqualTo(1));
         Issue("second", DateTime.UtcNow);
         Assert.That(await AskAsync(node, trusting), Is.EqualTo(1));
 
@@ -39,6 +42,28 @@ public sealed class ListenerSecurityTests
             File.WriteAllText(key, secret.ExportPkcs8PrivateKeyPem());
             File.SetLastWriteTimeUtc(certificate, writtenAt);
         }
+    }
+
+    [TestCase(null, false, "28000"), TestCase(null, true, null), TestCase(false, false, null), TestCase(true, true, "28000")]
+    public async Task A_client_needs_TLS_unless_it_is_on_loopback(bool? requireTls, bool isLoopback, string? state)
+    {
+        IPAddress? address = isLoopback ? IPAddress.Loopback : NetworkInterface.GetAllNetworkInterfaces()
+            .Where(static each => each.OperationalStatus == OperationalStatus.Up)
+            .SelectMany(static each => each.GetIPProperties().UnicastAddresses, static (_, own) => own.Address)
+            .FirstOrDefault(static own => own.AddressFamily == AddressFamily.InterNetwork && !IPAddress.IsLoopback(own));
+        Assume.That(address, Is.Not.Null, "This machine has only loopback addresses.");
+        using X509Certificate2 root = TestCertificates.Authority("root"), certificate = TestCertificates.SignedBy(root, "localhost");
+        string password = Guid.NewGuid().ToString();
+        await using WireNode node = await WireNode.OpenAsync(options => options with
+        {
+            EndPoint = new(address!, 0),
+            ServerCertificate = () => certificate,
+            AdministratorPassword = password,
+            RequireTls = requireTls,
+        });
+
+        Assert.That(await AskAsync(node.Cluster, $"Password={password};SSL Mode=Disable").StateAsync(), Is.EqualTo(state));
+        Assert.That(await AskAsync(node.Cluster, $"Password={password};SSL Mode=Require"), Is.EqualTo(1));
     }
 
     [TestCase("RequireTls=true", "RequireTls")]
@@ -70,5 +95,5 @@ public sealed class ListenerSecurityTests
     private static ShardForgeConfig Read(params string[] settings) => new ConfigurationBuilder()
         .AddCommandLine([.. settings.Concat(["EndPoint=127.0.0.1:0", "TrustLocal=true"])
             .Select(static each => $"--ShardForge:Postgres:{each}")])
-        .Build().GetShardForgeConfig();
+        .Build().GetShardForgeConfig() with { Durable = false };
 }

@@ -122,11 +122,11 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             is not { } request)
             return null;
         _request = request;
-        if (context.Options.RequireTls && channel is { Certificate: null, IsUnixSocket: false })
+        if ((context.Options.RequireTls ?? !channel.IsLocal) && channel is { Certificate: null, IsUnixSocket: false })
         {
             throw new SqlException(SqlState.InvalidAuthorization, "this server accepts only connections with TLS")
             {
-                Hint = "Connect with sslmode=require or stronger.",
+                Hint = "Connect with sslmode=require or stronger. A server with Postgres:RequireTls set to false also accepts plain text.",
             };
         }
 

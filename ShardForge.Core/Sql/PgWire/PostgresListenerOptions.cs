@@ -67,10 +67,10 @@ public sealed record PostgresListenerOptions
     public string? KeyFile { get; init; }
 
     /// <summary>
-    /// Whether TCP clients without TLS are rejected with SQLSTATE 28000, before they are asked for a password. This includes loopback
-    /// clients, but not those on the Unix socket. The default is false.
+    /// Whether TCP clients without TLS are rejected with SQLSTATE 28000, before they are asked for a password. The default, null,
+    /// rejects all but those on loopback. True rejects those too, and false none. Clients on the Unix socket never need TLS.
     /// </summary>
-    public bool RequireTls { get; init; }
+    public bool? RequireTls { get; init; }
 
     /// <summary>
     /// Whether a node that does not lead a client's database reports itself as a hot standby (<c>in_hot_standby</c> and
@@ -138,7 +138,7 @@ public sealed record PostgresListenerOptions
         Require(KeyFile is null || CertificateFile is not null, nameof(KeyFile), "is set without a CertificateFile");
         Require(ServerCertificateChain is null || ServerCertificate is not null, nameof(ServerCertificateChain),
             "is set without a ServerCertificate");
-        Require(!RequireTls || HasCertificate, nameof(RequireTls), "is set without a CertificateFile or a ServerCertificate");
+        Require(RequireTls != true || HasCertificate, nameof(RequireTls), "is set without a CertificateFile or a ServerCertificate");
         try
         {
             if (CertificateFile is not null)
