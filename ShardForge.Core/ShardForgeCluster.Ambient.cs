@@ -117,7 +117,7 @@ public sealed partial class ShardForgeCluster
     private TransactionKeys? AmbientReads(bool isOfPresent)
     {
         EventLoop.CheckCallerIsOffLoop();
-        return _ambient.Enlists && isOfPresent && _ambient.FindScope() is { } scope ? new(_client, scope.Enlist(), term: null) : null;
+        return isOfPresent && _ambient.FindScope() is { } scope ? new(_client, scope.Enlist(), term: null) : null;
     }
 
     /// <summary>Returns the term that fences a new transaction, which must not be nested in an ambient one.</summary>

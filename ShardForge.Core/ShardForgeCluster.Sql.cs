@@ -70,10 +70,13 @@ public sealed partial class ShardForgeCluster
         storage.Sql.Ambient = _ambient;
 
         // A scope's keys and its session must be on one engine, and a driver's pool still has sessions on the first one.
-        if (_node != storage && !_ambient.MayEnlist)
-            _node.Sql.Successor = storage.Sql;
         if (_node != storage)
+        {
+            _ambient.HasLeftEngine = !_ambient.MayEnlist;
+            _node.Sql.Successor = storage.Sql;
             Listeners.ServeRelayed(storage.Sql);
+        }
+
         try
         {
             Listeners.Start();

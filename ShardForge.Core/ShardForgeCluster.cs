@@ -43,7 +43,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         _client = node.Client.ForApplication;
         Settings = new SettingsRegistry(node.Settings);
         _calls = node.Client.Context.Instruments.Calls;
-        _ambient = node.Sql.Ambient = new AmbientState(node.Sql, node.Config.Enlist);
+        _ambient = node.Sql.Ambient = new AmbientState(node.Sql, node.Config.Enlist != false);
         Listeners = new NodeListeners(node.Config, node.Sql, token => _node.WaitUntilStartedAsync(token), environment);
         node.Services.NodeId = node.Config.NodeId;
     }

@@ -182,7 +182,7 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>
     /// Whether the key-value API and the node's ADO.NET connections take part in the ambient transaction of a <c>TransactionScope</c>, as
-    /// Npgsql does. By default they do not, and the first write in a scope logs a warning. False turns that warning off.
+    /// Npgsql does. They do unless this is false, in which case they commit at once, also in a scope that fails.
     /// </summary>
     public bool? Enlist { get; init; }
 

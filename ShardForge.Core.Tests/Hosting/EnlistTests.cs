@@ -1,8 +1,10 @@
 using System.Transactions;
 using Microsoft.EntityFrameworkCore.Storage;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using ShardForge.Hosting;
 using ShardForge.Sql;
 using ShardForge.Testing;
-using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Hosting;
@@ -19,7 +21,7 @@ public sealed class EnlistTests(int nodes, bool onClientNode)
     [OneTimeSetUp]
     public async Task StartAsync()
     {
-        _cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, Enlist = true });
+        _cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes });
         if (onClientNode)
             await _cluster.AddClientNodeAsync();
         await using Shelf shelf = new(Db.ConnectionString);
@@ -163,20 +165,37 @@ public sealed class EnlistTests(int nodes, bool onClientNode)
         Assert.That(await CountAsync(), Is.EqualTo(commits ? 2 : 0));
     }
 
-    [TestCase(null, 1), TestCase(false, 0)]
-    public async Task Without_the_setting_a_scope_is_ignored_with_one_warning(bool? enlist, int warnings)
+    [Test]
+    public async Task Only_a_node_that_is_told_not_to_enlist_ignores_a_scope([Values(null, false)] bool? enlist)
     {
-        using TestLog log = new();
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            new() { Durable = false, Enlist = enlist, LoggerFactory = log });
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, Enlist = enlist });
+        await node.RunAsync("create table t (n int)");
         using (NewScope())
         {
-            await node.RunAsync("create table t as select 1");
+            await node.RunAsync("insert into t values (1)");
             await node.PutAsync("key", "value");
         }
 
-        Assert.That((await node.RunAsync("table t"), await node.GetStringAsync("key")), Is.EqualTo(("1", "value")));
-        Assert.That(log.With("TransactionScope"), Has.Count.EqualTo(warnings));
+        Assert.That(await node.RunAsync("table t"), Is.EqualTo(enlist is null ? "" : "1"));
+        Assert.That(await node.GetStringAsync("key"), Is.EqualTo(enlist is null ? null : "value"));
+    }
+
+    [Test]
+    public async Task A_service_does_not_join_the_scope_in_which_its_host_is_started()
+    {
+        HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(settings: null);
+        TaskCompletionSource written = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        builder.Services.AddSingleton(written).AddShardForge(new ShardForgeConfig { Durable = false })
+            .AddShardForgeLeaderService<Writer>("writer");
+        using IHost host = builder.Build();
+        using (NewScope())
+        {
+            await host.StartAsync();
+            await written.Task.WaitAsync(SqlCalls.Limit);
+        }
+
+        Assert.That(await host.Services.GetRequiredService<ShardForgeCluster>().GetStringAsync("key"), Is.EqualTo("value"));
+        await host.StopAsync();
     }
 
     private static TransactionScope NewScope(TransactionScopeOption option = TransactionScopeOption.Required) =>
@@ -207,6 +226,15 @@ public sealed class EnlistTests(int nodes, bool onClientNode)
 
     private async Task<int> CountAsync() =>
         await Db.ScanAsync(KeyRange.All).CountAsync() + await Db.Sql.ReadTableAsync("Books", FeedPosition.Now).CountAsync();
+
+    private sealed class Writer(ShardForgeCluster db, TaskCompletionSource written) : BackgroundService
+    {
+        protected override async Task ExecuteAsync(CancellationToken stoppingToken)
+        {
+            await db.PutAsync("key", "value", stoppingToken);
+            written.TrySetResult();
+        }
+    }
 
     private sealed class Voter(bool agrees) : IEnlistmentNotification
     {

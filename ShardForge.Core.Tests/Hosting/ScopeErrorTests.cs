@@ -20,7 +20,7 @@ public sealed class ScopeErrorTests(int nodes)
     [OneTimeSetUp]
     public async Task StartAsync()
     {
-        _cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, Enlist = true });
+        _cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes });
         await Db.RunAsync("""create table "Orders" (id int primary key, n int); create index on "Orders" (n); create table log (n int)""");
     }
 

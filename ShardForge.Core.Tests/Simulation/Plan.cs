@@ -174,7 +174,6 @@ internal sealed record Plan
             BringBack = world.IsUnderWay && dice.OneIn(4),
         },
         Encryption = Has(Setup.Encrypted) && (!BeginsPlain || world.IsUnderWay) ? SimulatedKey.Draw(dice) : null,
-        Enlist = Workloads.Contains("hosting"),
         ShardCount = Shards,
         HistoryWindow = HistoryWindow,
         OperationTimeout = OperationTimeout,

@@ -28,6 +28,9 @@ internal abstract partial class SupervisedService(IServiceProvider provider, str
     public override Task StartAsync(CancellationToken cancellationToken)
     {
         Node = provider.GetRequiredService<ShardForgeCluster>();
+
+        // The work must not join a TransactionScope in which the host is started. The base class starts it with Task.Run.
+        using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
         return base.StartAsync(cancellationToken);
     }
 

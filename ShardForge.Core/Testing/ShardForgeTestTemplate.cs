@@ -24,7 +24,7 @@ public sealed class ShardForgeTestTemplate : IAsyncDisposable
     public ShardForgeTestTemplate(Func<string, Task> migrate, ShardForgeTestClusterOptions? options = null)
     {
         ArgumentNullException.ThrowIfNull(migrate);
-        options ??= new ShardForgeTestClusterOptions { Nodes = 1, ShardCount = 1, Durable = false, Enlist = true };
+        options ??= new ShardForgeTestClusterOptions { Nodes = 1, ShardCount = 1, Durable = false };
         _cluster = new(() => RunApartAsync(() => StartAsync(migrate, options)));
         AppDomain.CurrentDomain.ProcessExit += OnExit;
     }

@@ -1,6 +1,7 @@
 using Npgsql;
 using ShardForge.Common;
 using ShardForge.Sql.Executor.Spilling;
+using ShardForge.Tests.Cluster;
 using static ShardForge.Tests.Sql.Wire.RawClient;
 
 namespace ShardForge.Tests.Sql.Wire;
@@ -75,6 +76,50 @@ public sealed class LargeMessageTests
         await holder.AskAsync(isAdvisory ? "select pg_advisory_unlock(1)" : "commit");
         await waiting.WaitAsync(Connections.Patience);
         Assert.That(await observer.AskAsync("select count(*) from t"), Is.EqualTo(3));
+    }
+
+    [Test]
+    public async Task An_upload_that_waits_holds_no_place(
+        [Values("table", "row", "advisory", "head", "body", "no Sync", "unread answer")] string wait)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlConnection holder = await node.Cluster.ConnectAsync();
+        await holder.AskAsync("create table t (s text); create table u (s text); insert into u values ('')");
+        await holder.AskAsync("begin; lock table t; update u set s = 'held'; select pg_advisory_lock(1)");
+        WorkSpace space = node.Cluster.Sql.Engine.WorkSpace!;
+        using RawClient client = await LogInAsync(node.Cluster);
+
+        await client.SendAsync(wait switch
+        {
+            "table" => Query($"insert into t values ('{s_large}')"),
+            "row" => Query($"update u set s = '{s_large}'"),
+            "advisory" => Query($"select pg_advisory_lock(1), length('{s_large}')"),
+            "head" => Query($"select '{s_large}'")[..5],
+            "body" => Query($"select '{s_large}'")[..^1],
+            "no Sync" => Message("P", $"\0select '{s_large}'\0\0\0"),
+            _ => Query($"select '{s_large}' from generate_series(1, 1000)"),
+        });
+
+        await TestData.UntilAsync(() => space is { Messages.Bytes: 0, WaitingMessages.Bytes: > 0 }, "the upload has stepped aside");
+        client.Dispose();
+        await holder.AskAsync("rollback; select pg_advisory_unlock(1)");
+        await TestData.UntilAsync(() => space is { Messages.Bytes: 0, WaitingMessages.Bytes: 0 }, "its memory is free");
+    }
+
+    [Test]
+    public async Task A_message_that_has_paused_goes_on()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        WorkSpace space = node.Cluster.Sql.Engine.WorkSpace!;
+        using RawClient client = await LogInAsync(node.Cluster);
+        foreach (char[] part in Query($"select length('{s_large}')").Chunk(110_000))
+        {
+            long before = space.WaitingMessages.Bytes;
+            await client.SendAsync(new string(part));
+            await TestData.UntilAsync(() => space.WaitingMessages.Bytes != before && space.Messages.Bytes == 0, "the part has been read");
+        }
+
+        Assert.That(await client.ReadAsync(), Does.Contain("300000").And.EndWith("ZI"));
     }
 
     // The next statement would wait for hours.

@@ -35,10 +35,10 @@ internal sealed class LeaderConsumerService(IServiceProvider provider, ConsumerR
     protected override async Task RunAsync(ServiceEntry entry, CancellationToken ended)
     {
         Node.Ambient.Term!.Enlists = Node.Ambient.MayEnlist = true;
-        if (Node.Ambient.Engine.Successor is not null)
+        if (Node.Ambient.HasLeftEngine)
         {
             throw new ConfigurationException(nameof(ShardForgeConfig.Enlist),
-                "This process has taken over a shared directory before its consumer started. Set Enlist to true, and restart it.");
+                "This process has taken over a shared directory before its consumer started. Remove Enlist = false, and restart it.");
         }
 
         _stored = await new SystemNotes(Node.Node.Client).ReadAsync(NoteName, ended).ConfigureAwait(false);

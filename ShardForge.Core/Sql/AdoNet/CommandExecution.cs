@@ -106,6 +106,8 @@ internal sealed class CommandExecution : IDisposable
     {
         try
         {
+            if (_session.LacksStoredSettings)
+                await DatabaseLogin.CatchUpAsync(_session, _cancel.Token).ConfigureAwait(false);
             for (; _current < _scripts.Length; _current++)
             {
                 ScriptRun script = _scripts[_current];
@@ -124,6 +126,8 @@ internal sealed class CommandExecution : IDisposable
         }
         catch (Exception error)
         {
+            if (_session.LacksStoredSettings)
+                _session.Transaction.Fail();
             if (await EndAsync(error).ConfigureAwait(false) is { } translated)
                 ExceptionDispatchInfo.Throw(translated);
             throw;

@@ -243,7 +243,7 @@ public sealed class ShardForgeCommand : DbCommand
     /// Returns the cached parse of the command's text, or null if it was not run recently or the connection cannot run a command now.
     /// </summary>
     private PreparedText? FindPrepared(ShardForgeConnection connection) =>
-        connection is { State: ConnectionState.Open, Reader: null, IsEnlisted: false }
+        connection is { State: ConnectionState.Open, Reader: null, IsEnlisted: false, Session.LacksStoredSettings: false }
             ? connection.Source.Texts.Find(CommandText, Parameters) : null;
 
     /// <summary>Runs the commands up to the first result that has rows, or to the end, and returns the reader.</summary>

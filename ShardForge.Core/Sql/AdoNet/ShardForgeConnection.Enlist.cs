@@ -13,8 +13,8 @@ public sealed partial class ShardForgeConnection
     internal bool IsEnlisted => _scope is not null;
 
     /// <summary>
-    /// Runs the following commands in a transaction of <c>System.Transactions</c>, until that ends. With <c>ShardForgeConfig.Enlist</c>, a
-    /// connection that is opened inside a <see cref="TransactionScope"/> does so by itself.
+    /// Runs the following commands in a transaction of <c>System.Transactions</c>, until that ends. A connection that is opened
+    /// inside a <see cref="TransactionScope"/> does so by itself, unless <c>ShardForgeConfig.Enlist</c> is false.
     /// </summary>
     /// <exception cref="InvalidOperationException">The connection is closed, has an open reader, or is in another transaction.</exception>
     /// <exception cref="NotSupportedException">Another connection is already enlisted in the transaction.</exception>

@@ -7,6 +7,7 @@ using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Ambient;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 
@@ -104,8 +105,8 @@ public sealed partial class ShardForgeConnection : DbConnection
     {
         if (State == ConnectionState.Open)
             throw new InvalidOperationException("The connection is open already.");
-        _source = _source.Successor ?? _source;
         ScopeEnlistment? scope = FindScope();
+        _source = scope is null ? _source.Successor ?? _source : _source.ForScopes;
         if (_source.TryOpenSessionNow() is not { } session)
             return false;
         Begin(scope, session);
@@ -151,7 +152,7 @@ public sealed partial class ShardForgeConnection : DbConnection
         _ = Session;
         LeaveEndedScope();
         ScopeEnlistment? scope = _scope ?? FindScope();
-        ShardForgeDataSource source = _source.ForDatabase(databaseName);
+        ShardForgeDataSource source = (scope is null ? _source : _source.ForScopes).ForDatabase(databaseName);
         SqlSession session = await source.OpenSessionAsync(cancellationToken).ConfigureAwait(false);
         _source = source;
         Begin(scope, session);
@@ -187,11 +188,13 @@ public sealed partial class ShardForgeConnection : DbConnection
             System.Data.IsolationLevel.Serializable => SqlIsolationLevel.Serializable,
             _ => throw new NotSupportedException($"There is no isolation level {isolationLevel}."),
         };
-        Session.Audit.Begin(Session.Engine.BeginShape, []);
-        Session.NoteTerm(Session.Engine.Ambient.Term);
-        Session.Transaction.Begin(new TransactionModes(0, level, IsReadOnly: null, IsDeferrable: null), isImplicit: false);
         try
         {
+            if (Session.LacksStoredSettings)
+                await DatabaseLogin.CatchUpAsync(Session, cancellationToken).ConfigureAwait(false);
+            Session.Audit.Begin(Session.Engine.BeginShape, []);
+            Session.NoteTerm(Session.Engine.Ambient.Term);
+            Session.Transaction.Begin(new TransactionModes(0, level, IsReadOnly: null, IsDeferrable: null), isImplicit: false);
             await Session.Transaction.OpenAsync(cancellationToken).ConfigureAwait(false);
             return new ShardForgeDbTransaction(this, isolationLevel);
         }

@@ -36,6 +36,10 @@ public sealed partial class ShardForgeDataSource : DbDataSource
     /// <summary>The same database on <see cref="SqlEngine.Successor"/>, or null.</summary>
     internal ShardForgeDataSource? Successor => _engine.Successor is { } next ? field ??= new(next, _database) : null;
 
+    /// <summary>The same database on the engine on which the keys of a scope begin their transaction.</summary>
+    internal ShardForgeDataSource ForScopes =>
+        _engine.Ambient.Engine == _engine ? this : field ??= new(_engine.Ambient.Engine, _database);
+
     /// <summary>Always empty, because the database runs in this process.</summary>
     public override string ConnectionString => "";
 

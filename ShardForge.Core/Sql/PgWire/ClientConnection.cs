@@ -189,7 +189,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             _hasSession = true;
             session.Audit.Connect(Origin);
             ReplicationCommands? replication = request.IsForReplication ? new(this, channel, session) : null;
-            await new ClientSession(this, channel, session, context) { Replication = replication }.RunAsync().ConfigureAwait(false);
+            await new ClientSession(this, channel, session, context, request) { Replication = replication }.RunAsync()
+                .ConfigureAwait(false);
         }
         finally
         {

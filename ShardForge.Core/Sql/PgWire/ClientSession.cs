@@ -17,7 +17,8 @@ namespace ShardForge.Sql.PgWire;
 /// together. The flush never waits for the next batch, which may run long, because a client cancels that batch only once it knows that the
 /// previous one has finished.
 /// </remarks>
-internal sealed class ClientSession(ClientConnection connection, ClientChannel channel, SqlSession session, ListenerContext context)
+internal sealed class ClientSession(
+    ClientConnection connection, ClientChannel channel, SqlSession session, ListenerContext context, StartupRequest request)
 {
     // Notices beyond this size are dropped, because a statement cannot wait for the client while it raises one.
     private const int UnsentNoticeBytesMax = 16 * 1024 * 1024;
@@ -29,9 +30,14 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     private readonly SimpleQuery _simple = new(session, channel.Writer, connection.Running);
     private readonly ExtendedQuery _extended = new(session, channel, connection.Running);
     private readonly SettingReports _reports = new(session.Settings);
-    private readonly BatchContext _batch = new(session, context.Callers);
+    private readonly BatchContext _batch = new(session, context.Callers, new NpgsqlScope(session)
+    {
+        MayBeNpgsql = request.Settings.Exists(static setting => setting.Name == "client_encoding"),
+    });
+
+    private readonly NpgsqlReset _reset = new(session, channel.Writer);
     private readonly ConnectionWatch _watch = new(channel, connection.Running);
-    private readonly LargeMessageRoom _room = new(session, connection.Running);
+    private readonly LargeMessageRoom _room = new(session, channel.Reader, connection.Running);
     private bool _skipsToSync;
     private bool _hasEndedBatch;
     private bool _hasNewNotices;
@@ -77,8 +83,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 bool isDropped = false;
                 while (!isDropped && !_reader.TryRead(MessageReader.BytesMax))
                 {
-                    isDropped = LargeMessageRoom.IsNeeded(_reader)
-                        && (_skipsToSync || !await _room.TryEnterAsync(_reader.NextLength, EndOfWaiting).ConfigureAwait(false));
+                    isDropped = _room.IsNeeded && (_skipsToSync || !await _room.TryEnterAsync(EndOfWaiting).ConfigureAwait(false));
                     if (!(isDropped ? await _reader.SkipAsync(ReceiveAsync).ConfigureAwait(false)
                         : _reader.Advance(await ReceiveAsync().ConfigureAwait(false))))
                         return;
@@ -93,9 +98,10 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 // CopyData, CopyDone and CopyFail are leftovers of a failed COPY. After an error, all messages up to Sync are skipped.
                 if (type is 'd' or 'c' or 'f' || (_skipsToSync && type != 'S'))
                     continue;
+                DriverQuery own = type == 'Q' && _hasEndedBatch ? DriverQueries.Find(_reader.Body.Span) : DriverQuery.None;
                 if (_hasEndedBatch)
                 {
-                    await _batch.BeginAsync().ConfigureAwait(false);
+                    await _batch.BeginAsync(own).ConfigureAwait(false);
                     session.Outcome.BeginBatch();
                     ShowStandby();
                 }
@@ -113,7 +119,13 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 {
                     if (isDropped)
                         throw new SqlException(SqlState.Cancelled, "canceling statement due to user request");
-                    await _watch.During(HandleAsync(type, _reader.Body, connection.Aborted)).ConfigureAwait(false);
+                    if (type is 'Q' or 'E' && own == DriverQuery.None)
+                    {
+                        _batch.CheckStatement();
+                        _reset.NoteStatement();
+                    }
+
+                    await _watch.During(HandleAsync(type, own, _reader.Body, connection.Aborted)).ConfigureAwait(false);
                 }
                 catch (Exception error) when (_watch.IsLost && error is OperationCanceledException or SqlException)
                 {
@@ -121,13 +133,15 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
                 }
                 catch (Exception error) when (error is not (IOException or ObjectDisposedException))
                 {
-                    Fail(await DroppedDatabase.ExplainAsync(session, error, connection.Aborted).ConfigureAwait(false));
+                    Fail(await DroppedDatabase.ExplainAsync(session, error, connection.Aborted).ConfigureAwait(false), own);
                 }
 
                 if (type is not ('Q' or 'S' or 'F'))
                     continue;
                 if (!IsInTransaction)
                     await _extended.ClosePortalsAsync().ConfigureAwait(false);
+                if (_reset.IsDue)
+                    await _reset.ApplyAsync(connection.Aborted).ConfigureAwait(false);
                 await session.Locks.Released.ConfigureAwait(false);
                 _isAnswerLate = channel.WasSeenToEnd;
                 WriteReady();
@@ -160,6 +174,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         session.Notices.Receiver = WriteNotice;
         session.Notices.Flush = FlushNoticesAsync;
         _writer.Settings = session.Settings;
+        session.Waits.LeaveMessageRoom = _writer.Stalled = _room.StepAside;
         ShowStandby();
         _reports.WriteChanges(_writer);
         _writer.Begin('K');
@@ -169,8 +184,11 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         WriteReady();
     }
 
-    private ValueTask HandleAsync(char type, ReadOnlyMemory<byte> body, CancellationToken aborted) => type switch
+    private ValueTask HandleAsync(char type, DriverQuery own, ReadOnlyMemory<byte> body, CancellationToken aborted) => type switch
     {
+        'Q' when own == DriverQuery.Reset => AnswerReset(),
+        'Q' when own == DriverQuery.Commit && _reset.IsPending && session.Transaction.Status == TransactionStatus.Failed =>
+            throw AbortScope(),
         'Q' when Replication is not null => ReplicateAsync(new MessageBody(body, session.Settings.View.ClientEncoding).ReadText()),
         'Q' => _simple.RunAsync(new MessageBody(body, session.Settings.View.ClientEncoding).ReadText(), aborted),
         'P' or 'B' or 'D' => PrepareAsync(type, body),
@@ -180,6 +198,20 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
         'S' => _extended.SyncAsync(aborted),
         _ => throw SqlException.NotSupported("The function call protocol"),
     };
+
+    private ValueTask AnswerReset()
+    {
+        _reset.Answer();
+        return default;
+    }
+
+    // Npgsql takes any answer to COMMIT for a success. On PostgreSQL, the failure of its reset tells it that the scope has failed.
+    private SqlException AbortScope()
+    {
+        session.Rollback();
+        return new SqlException(
+            SqlState.FailedTransaction, "A command of the TransactionScope has failed, so it was rolled back. Nothing was written.");
+    }
 
     private async ValueTask ReplicateAsync(string text)
     {
@@ -209,7 +241,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     }
 
     /// <summary>Sends an ErrorResponse, and skips the client's pipelined messages up to the next Sync.</summary>
-    private void Fail(Exception error)
+    private void Fail(Exception error, DriverQuery own)
     {
         SqlException? translated = session.Outcome.Explain(error);
         if (translated is null)
@@ -218,22 +250,46 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
             translated = new SqlException(SqlState.InternalError, $"{error.GetType().Name}: {error.Message}");
         }
 
+        // Npgsql reports any error of a scope's COMMIT as an abort, and only a broken connection as an outcome that is in doubt.
+        if (own == DriverQuery.Commit && translated.SqlState == SqlState.OutcomeUnknown && (_batch.IsOfScope || _reset.IsPending))
+            throw new IOException(translated.Message, translated);
+
         // Drivers retry after 57P01, so that code must not replace an error that says the commit may have happened.
         if (connection.Aborted.IsCancellationRequested && translated.SqlState == SqlState.OutcomeUnknown)
             throw translated;
         if (session.Lease.IsTerminated && translated.SqlState is SqlState.AdminShutdown or SqlState.OutcomeUnknown)
             throw translated;
 
-        // After a full heap, the statement may still be running. And Npgsql sends DISCARD ALL or BEGIN ahead of a command and reports
-        // their error as the command's, so what follows must not run.
+        // After a full heap, the statement may still be running, and there may be no memory to find out what the query was.
         if (translated.GetBaseException() is OutOfMemoryException
             && (translated.SqlState == SqlState.OutcomeUnknown || (_reader.Type == 'Q' && _reader.HasMore)))
             throw translated;
         connection.Aborted.ThrowIfCancellationRequested();
+        SqlException explained = connection.Running.Explain(translated);
+
+        // Only the end of the session keeps a command from running that the client has sent already.
+        if (_batch.EndsSession || (DriverQueries.IsOfNode(translated) && (DriverQueries.PrecedesCommand(own) || NextBatchDependsOnThis())))
+            throw explained;
         session.CountError(translated.SqlState, translated.Message);
         session.Transaction.Fail();
-        _writer.WriteError(connection.Running.Explain(translated));
+        _writer.WriteError(explained);
         _skipsToSync = true;
+    }
+
+    /// <summary>Whether the client has already sent a batch that would now run without the role or the transaction of this one.</summary>
+    private bool NextBatchDependsOnThis()
+    {
+        // A failed block refuses what follows.
+        if ((IsInTransaction && !session.Transaction.IsImplicit) || !_reader.HasMore)
+            return false;
+        string? text = _reader.Type switch
+        {
+            (byte)'Q' when _reader.NextType != 'X' && !_reader.Body.IsEmpty =>
+                new MessageBody(_reader.Body, session.Settings.View.ClientEncoding).ReadText(),
+            (byte)'E' when _reader.HasBatchAfterSync => _extended.LastExecuted?.Source,
+            _ => null,
+        };
+        return text is not null && DriverQueries.PreparesSession(session, text);
     }
 
     private void ShowStandby()
@@ -318,7 +374,7 @@ internal sealed class ClientSession(ClientConnection connection, ClientChannel c
     // ---- waiting for the client
 
     private ValueTask<int> ReceiveAsync() =>
-        IdleLimit == TimeSpan.Zero && !TakesNotifications ? _reader.ReceiveAsync(EndOfWaiting) : WatchAndReceiveAsync();
+        _room.During(IdleLimit == TimeSpan.Zero && !TakesNotifications ? _reader.ReceiveAsync(EndOfWaiting) : WatchAndReceiveAsync());
 
     /// <summary>Waits for the client's next bytes, while enforcing the idle timeout and sending notifications.</summary>
     private async ValueTask<int> WatchAndReceiveAsync()

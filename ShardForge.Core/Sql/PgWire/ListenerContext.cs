@@ -31,7 +31,7 @@ internal sealed partial class ListenerContext(
     public SqlEngine Engine { get; } = engine;
 
     /// <summary>The context for new connections, which is another one once the engine has a successor.</summary>
-    public ListenerContext Current => Engine.Successor is { } next
+    public ListenerContext Current => Engine.Successor is { } next && (Callers is null || Engine.Ambient.HasLeftEngine)
         ? field ??= new(Options, next, waitUntilReady, logger)
         {
             ReadyLimit = ReadyLimit,

@@ -1,6 +1,6 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
-using System.Runtime.CompilerServices;
+using System.Globalization;
 using System.Transactions;
 using ShardForge.Common;
 using ShardForge.Sql.Session;
@@ -11,17 +11,32 @@ namespace ShardForge.Sql.PgWire;
 /// <summary>The ambient state with which code in this process has started an Npgsql command.</summary>
 internal sealed record NpgsqlCaller(Activity Command, ScopeEnlistment? Scope, LeaderTerm? Term)
 {
-    private readonly StrongBox<bool>? _isScopeCompleted = Scope?.IsCompleted;
+    /// <summary>If the activity has opened an enlisting connection in a scope, the hash code that identifies its transaction.</summary>
+    public int? OpenedIn { get; private init; }
 
-    /// <summary>Whether the command's scope is still open. This holds after the command too, when <see cref="Scope"/> is null.</summary>
-    public bool IsInOpenScope => _isScopeCompleted is { Value: false };
+    /// <summary>Whether the connection takes part in scopes, or null if its data source has a name that does not tell.</summary>
+    public bool? Enlists => Command.GetTagItem("db.npgsql.data_source") is string name && name.Contains("Host=", StringComparison.Ordinal)
+        ? !name.Contains("Enlist=False", StringComparison.OrdinalIgnoreCase) : null;
+
+    /// <summary>Whether this is Npgsql 11 or later.</summary>
+    public bool MayLoseBegin =>
+        int.TryParse(Command.Source.Version?.Split('.')[0], CultureInfo.InvariantCulture, out int major) && major > 10;
+
+    /// <summary>Returns what is remembered after the activity has ended, which must not keep the scope's writes alive.</summary>
+    public NpgsqlCaller Ended() => this with
+    {
+        Scope = null,
+        OpenedIn = Scope is not null && Command.GetTagItem("db.query.text") is null && MayLoseBegin && Enlists == true
+            ? Scope.Ambient.GetHashCode() : null,
+    };
 }
 
 /// <summary>Tells the connections of the private listener who has sent their commands. Thread-safe.</summary>
 /// <remarks>
 /// The wire protocol has no field for a trace, an ambient transaction or a term of leadership. But Npgsql starts an activity for each
 /// command on its caller's thread, and tags it with the backend's process id before it sends anything. Listening for those activities
-/// needs no reference to Npgsql. It begins only once the node traces, enlists or leads.
+/// needs no reference to Npgsql. Npgsql creates an activity only if a listener asks for it, so unless the node traces or has led, a
+/// command outside a scope costs one look at the ambient transaction.
 /// </remarks>
 internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
 {
@@ -31,6 +46,7 @@ internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
     private readonly ConcurrentDictionary<int, NpgsqlCaller?> _last = new();
     private readonly Lock _gate = new();
     private volatile ActivityListener? _listener;
+    private int _runningCount;
     private bool _isDisposed;
 
     /// <summary>The directory of the listener's socket, once it listens.</summary>
@@ -39,7 +55,10 @@ internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
     /// <summary>The directory of the socket in the host's connection strings, once a client has come through that.</summary>
     public string? SharedHost { get; set; }
 
-    private bool IsNeeded => (Host ?? SharedHost) is not null && (engine.Ambient.IsInUse || CallTracing.Source.HasListeners());
+    private bool IsNeeded => (Host ?? SharedHost) is not null && (engine.Ambient.Enlists || WantsAll);
+
+    // A command without a term has to replace the connection's last one too.
+    private bool WantsAll => engine.Ambient.HasLed || CallTracing.Source.HasListeners();
 
     public void ListenIfNeeded()
     {
@@ -52,7 +71,7 @@ internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
             ActivityListener listener = new()
             {
                 ShouldListenTo = static source => source.Name == "Npgsql",
-                Sample = (ref _) => IsNeeded ? ActivitySamplingResult.AllData : ActivitySamplingResult.None,
+                Sample = (ref _) => WantsAll || FindScope() is not null ? ActivitySamplingResult.AllData : ActivitySamplingResult.None,
                 ActivityStarted = OnStarted,
                 ActivityStopped = OnStopped,
             };
@@ -75,14 +94,21 @@ internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
         ListenIfNeeded();
         if (_listener is null)
             return null;
-        foreach ((Activity command, NpgsqlCaller caller) in _running)
+        if (Volatile.Read(ref _runningCount) > 0)
         {
-            if (ProcessIdOf(command) == processId)
-                return caller;
+            foreach ((Activity command, NpgsqlCaller caller) in _running)
+            {
+                if (ProcessIdOf(command) == processId)
+                    return caller;
+            }
         }
 
         return _last.GetValueOrDefault(processId);
     }
+
+    /// <summary>Whether Npgsql 11 has opened and enlisted a connection in a scope, and has finished no command on it since.</summary>
+    public bool IsNewIn(int processId, ScopeEnlistment scope) =>
+        _last.GetValueOrDefault(processId)?.OpenedIn == scope.Ambient.GetHashCode();
 
     public void Dispose()
     {
@@ -96,24 +122,29 @@ internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
         command.GetTagItem("server.address") is string host && host != Host && host != SharedHost ? null
         : (command.GetTagItem("db.npgsql.connection_id") ?? command.GetTagItem("db.connection_id")) as int?;
 
-    private void OnStarted(Activity command) => _running[command] = new NpgsqlCaller(command, FindScope(), engine.Ambient.Term);
+    // These two are also called for the activities that another listener has asked for.
+    private void OnStarted(Activity command)
+    {
+        ScopeEnlistment? scope = FindScope();
+        if ((scope is not null || WantsAll) && _running.TryAdd(command, new NpgsqlCaller(command, scope, engine.Ambient.Term)))
+            Interlocked.Increment(ref _runningCount);
+    }
 
     private void OnStopped(Activity command)
     {
-        if (_running.TryGetValue(command, out NpgsqlCaller? caller) && ProcessIdOf(command) is { } processId
-            && _last.TryGetValue(processId, out NpgsqlCaller? earlier))
-        {
-            _last.TryUpdate(processId, caller with { Scope = null }, earlier);
-        }
-
-        _running.TryRemove(command, out _);
+        if (!_running.TryGetValue(command, out NpgsqlCaller? caller))
+            return;
+        if (ProcessIdOf(command) is { } processId && _last.TryGetValue(processId, out NpgsqlCaller? earlier))
+            _last.TryUpdate(processId, caller.Ended(), earlier);
+        if (_running.TryRemove(command, out _))
+            Interlocked.Decrement(ref _runningCount);
     }
 
     private ScopeEnlistment? FindScope()
     {
         try
         {
-            return engine.Ambient.Enlists ? engine.Ambient.FindScope() : null;
+            return engine.Ambient.FindScope();
         }
         catch (Exception error) when (error is InvalidOperationException or TransactionException)
         {

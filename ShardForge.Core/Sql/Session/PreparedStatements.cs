@@ -20,6 +20,8 @@ internal sealed class PreparedStatements
 
     public IEnumerable<PreparedStatement> All => _statements.Values;
 
+    public int Count => _statements.Count;
+
     public PreparedStatement? Find(string name) => _statements.GetValueOrDefault(name);
 
     public void Add(PreparedStatement statement, TimeProvider clock)

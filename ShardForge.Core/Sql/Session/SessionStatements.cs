@@ -151,7 +151,7 @@ internal static class SessionStatements
         SqlSession session, PrepareTransaction prepare, CancellationToken cancellationToken)
     {
         bool isInBlock = IsInBlock(session.Transaction);
-        bool isUnused = prepare.IsOfScope && !session.HasChannelWork && (isInBlock || session.IsUnusedInScope)
+        bool isUnused = prepare.IsOfScope && !session.HasChannelWork && session.IsUnusedInScope
             && session.Transaction is { Status: not TransactionStatus.Failed, Store: null, Shared: null };
         await EndAsync(session, commits: isUnused, chains: false, cancellationToken).ConfigureAwait(false);
         return isUnused ? Done("PREPARE TRANSACTION")

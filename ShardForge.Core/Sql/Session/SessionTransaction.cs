@@ -38,6 +38,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         }
     }
 
+    /// <summary>A number that changes whenever a transaction ends.</summary>
+    public long EndCount { get; private set; }
+
     /// <summary>Set while other threads may use the transaction.</summary>
     public SharedTransaction? Shared { get; set; }
 
@@ -302,6 +305,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         session.Sequences.DropAhead();
         Shared?.NoteEnded();
         Shared = null;
+        EndCount++;
         _restoreSession?.Invoke();
         _restoreSession = null;
         IsUsed = IsReadOnly = IsDeferrable = ReadsPast = false;

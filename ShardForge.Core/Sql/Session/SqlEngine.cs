@@ -67,7 +67,7 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     public ClusterClients Clients { get; } = new(client, peers);
 
     /// <summary>Set once, before the first call of the application.</summary>
-    public AmbientState Ambient { get => field ??= new(this, enlist: false); set; }
+    public AmbientState Ambient { get => field ??= new(this, enlistsAll: false); set; }
 
     public LoginRoles Roles => new(this);
 

@@ -78,8 +78,11 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     /// <summary>Whether statements get no span, because a driver in this process sends them for itself.</summary>
     public bool IsUntraced { get; set; }
 
-    /// <summary>Whether Npgsql is known to have sent no command of a TransactionScope that is still open.</summary>
+    /// <summary>Whether the running query is the vote of an Npgsql connection that has not left its TransactionScope.</summary>
     public bool IsUnusedInScope { get; set; }
+
+    /// <summary>Whether the catalog could not be read when the session was opened (<see cref="DatabaseLogin.CatchUpAsync"/>).</summary>
+    public bool LacksStoredSettings { get; set; }
 
     /// <summary>Whether statements go past the admission queue, because they are an administrator's way to a full node.</summary>
     public bool SkipsAdmission { get; set; }

@@ -35,7 +35,7 @@ internal static class StatementAdmission
         if (waiter is not null)
             return WaitAsync(session, waiter, statement is Copy, cancellationToken);
         if (statement is Copy)
-            ticket.StepAside();
+            session.Waits.StepAside();
 
         // Statements that never wait would pass one at a time, and their queue would be the pool's, where the gate cannot see it. So this
         // one goes behind the others with its place taken.
@@ -65,6 +65,6 @@ internal static class StatementAdmission
         }
 
         if (isCopy)
-            waiter.Ticket.StepAside();
+            session.Waits.StepAside();
     }
 }

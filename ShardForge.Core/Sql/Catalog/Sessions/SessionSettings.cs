@@ -153,6 +153,9 @@ internal sealed class SessionSettings(DatabaseId database = default)
         private set => (_view, field) = (ReferenceEquals(value, field) ? _view : null, value);
     } = SessionIdentity.Administrator;
 
+    /// <summary>How often a parameter or the identity has been set for longer than a transaction. A rollback leaves it as it is.</summary>
+    public int LastingChangeCount { get; private set; }
+
     /// <summary>The identity that RESET ROLE and DISCARD ALL restore.</summary>
     public SessionIdentity DefaultIdentity { get; private set; } = SessionIdentity.Administrator;
 
@@ -211,6 +214,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
         string key = name.ToLowerInvariant();
         string? before = _values.GetValueOrDefault(key);
         Set(name, values);
+        LastingChangeCount += isLocal ? 0 : 1;
         if (isLocal)
             _beforeTransaction = _beforeTransaction.ContainsKey(key) ? _beforeTransaction : _beforeTransaction.Add(key, before);
         else
@@ -285,6 +289,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
     {
         bool isLasting = ReferenceEquals(Identity, _lastingIdentity);
         Become(change(Identity));
+        LastingChangeCount += isLocal ? 0 : 1;
         if (!isLocal)
             _lastingIdentity = isLasting ? Identity : change(_lastingIdentity);
     }

@@ -48,7 +48,7 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
                 "pg_sleep_for" => ((double)IntervalMath.AddTo(now, values[0].Interval, run.Context.TimeZone) - now) / 1e6,
                 _ => ((double)values[0].Integer - now) / 1e6,
             };
-            run.Session.Waits.Ticket.StepAside();
+            run.Session.Waits.StepAside();
             await run.Context.Server!.Session.Notices.SendAsync(run.Cancellation).ConfigureAwait(false);
             await Task.Delay(TimeSpan.FromSeconds(Math.Clamp(seconds, 0, TimeSpan.FromDays(30).TotalSeconds)), run.Cancellation)
                 .ConfigureAwait(false);

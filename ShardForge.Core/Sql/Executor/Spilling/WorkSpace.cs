@@ -14,6 +14,9 @@ internal sealed class WorkSpace(IFileSystem files, string folder, long bytesMax)
     // A test cluster's file system retains a deleted file until its folder is fsynced, because a simulated power cut could bring it back.
     private const int FilesBetweenFlushes = 128;
 
+    // The limit is 18 % of a node's budget, so waiting messages may take about as much as the process has beside that budget.
+    private const int WaitingFactor = 8;
+
     private long _bytes, _bufferBytes;
     private long _lastFile;
 
@@ -34,6 +37,9 @@ internal sealed class WorkSpace(IFileSystem files, string folder, long bytesMax)
 
     /// <summary>The memory of the large statements and parameters that clients send. It is counted apart, against the same limit.</summary>
     public MemoryAccount Messages { get; } = new(bytesMax);
+
+    /// <summary>The memory of large messages that wait for a lock or their client, and so are not in <see cref="Messages"/>.</summary>
+    public MemoryAccount WaitingMessages { get; } = new(Math.Min(bytesMax, long.MaxValue / WaitingFactor) * WaitingFactor);
 
     public MemoryQueue MessageQueue => field ?? Interlocked.CompareExchange(ref field, new MemoryQueue(Messages), null) ?? field;
 

@@ -41,6 +41,9 @@ internal sealed class MessageReader(Stream stream) : IDisposable
     /// <summary>Whether any bytes after the current message have been received.</summary>
     public bool HasMore => _end > _next;
 
+    /// <summary>How many bytes after the current message have been received.</summary>
+    public int UnreadBytes => _end - _next;
+
     /// <summary>The type of the next message, or 0 if its first byte has not arrived.</summary>
     public byte NextType => HasMore ? _buffer[_next] : (byte)0;
 
@@ -50,6 +53,23 @@ internal sealed class MessageReader(Stream stream) : IDisposable
     /// <summary>Whether the next message has arrived completely, so that reading it does not wait.</summary>
     public bool HasMessage =>
         _end - _next > LengthBytes && _end - _next > BinaryPrimitives.ReadUInt32BigEndian(_buffer.AsSpan(_next + 1));
+
+    /// <summary>Whether a Sync has arrived, and after it the first byte of a message other than Terminate.</summary>
+    public bool HasBatchAfterSync
+    {
+        get
+        {
+            int at = _next;
+            foreach ((char type, ReadOnlyMemory<byte> body) in Peek())
+            {
+                at += 1 + LengthBytes + body.Length;
+                if (type == 'S')
+                    return at < _end && _buffer[at] != 'X';
+            }
+
+            return false;
+        }
+    }
 
     /// <returns>False if the client has disconnected.</returns>
     /// <exception cref="SqlException">The length is invalid or exceeds <paramref name="bytesMax"/>, so the rest of the stream cannot be

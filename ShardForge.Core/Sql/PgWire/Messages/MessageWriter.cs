@@ -32,6 +32,9 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
     /// <summary>The settings that name the client's encoding. Null before the login.</summary>
     public SessionSettings? Settings { get; set; }
 
+    /// <summary>Is called when a flush has to wait for the client.</summary>
+    public Action? Stalled { get; set; }
+
     public int UnsentBytes => _count;
 
     public bool IsFull => _count >= FullBytes;
@@ -170,7 +173,10 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
             if (_isTorn)
                 throw new IOException("An earlier write to the client stopped within a message.");
             _isTorn = true;
-            await SendAsync(stream, Input, _buffer.AsMemory(0, _count), cancellationToken).ConfigureAwait(false);
+            ValueTask sending = SendAsync(stream, Input, _buffer.AsMemory(0, _count), cancellationToken);
+            if (!sending.IsCompleted)
+                Stalled?.Invoke();
+            await sending.ConfigureAwait(false);
             _isTorn = false;
         }
         finally

@@ -24,6 +24,9 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     private Portal? _describedNext;
     private bool _hasExecuted;
 
+    /// <summary>The statement of the batch's last Execute, or null.</summary>
+    public PreparedStatement? LastExecuted { get; private set; }
+
     private MessageWriter Writer => channel.Writer;
 
     // ---- Parse
@@ -169,6 +172,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     {
         (string name, int rowsMax) = ReadExecution(message);
         Portal portal = _portals.Get(name);
+        LastExecuted = portal.Query;
         Portal? described = Interlocked.Exchange(ref _describedNext, null);
         if (described is not null && described != portal)
             await DescribeAsync(described, stopping).ConfigureAwait(false);
@@ -302,7 +306,7 @@ internal sealed class ExtendedQuery(SqlSession session, ClientChannel channel, R
     /// <summary>Handles Sync, which commits the implicit transaction, if there is one.</summary>
     public ValueTask SyncAsync(CancellationToken cancellationToken)
     {
-        _hasExecuted = false;
+        (_hasExecuted, LastExecuted) = (false, null);
         _describedNext = null;
 
         // A query that was not read to its end may have called pg_notify.

@@ -57,11 +57,22 @@ internal sealed class SessionWaits(IRowsSession session)
     /// <summary>The running statement's place at the node's gate. A statement that waits for something else steps aside.</summary>
     public AdmissionTicket Ticket { get; } = new(session.Engine.Client.Context.Gate, AdmissionPolicy.StatementWeight);
 
+    /// <summary>Gives up the place of the large message that the statement came in, or is null.</summary>
+    public Action? LeaveMessageRoom { get; set; }
+
+    /// <summary>Gives up all that others queue for, because the statement begins to wait for something other than the node.</summary>
+    public void StepAside()
+    {
+        Ticket.StepAside();
+        LeaveMessageRoom?.Invoke();
+        session.TableLocks.Shared.Transaction?.StepAside();
+    }
+
     /// <summary>Runs <paramref name="wait"/>, which ends when the lock is held or its token is cancelled.</summary>
     /// <exception cref="SqlException">55P03 after <c>lock_timeout</c>, or 40P01 if this session is the deadlock victim.</exception>
     public async ValueTask RunAsync(SessionWait what, Func<CancellationToken, Task> wait, CancellationToken cancellationToken)
     {
-        Ticket.StepAside();
+        StepAside();
         SettingsView settings = session.Settings.View;
         TimeProvider clock = session.Engine.Client.Context.TimeProvider;
         what.Since = _lastSince = Math.Max(_lastSince + 1, Timestamps.ToMicroseconds(clock.GetUtcNow()));

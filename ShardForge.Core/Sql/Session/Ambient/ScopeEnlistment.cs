@@ -1,4 +1,3 @@
-using System.Runtime.CompilerServices;
 using System.Transactions;
 using ShardForge.Common;
 using ShardForge.Sql.Syntax.Tree;
@@ -24,8 +23,7 @@ internal sealed class ScopeEnlistment(Transaction ambient, SqlEngine engine) : I
 
     public Transaction Ambient => ambient;
 
-    /// <summary>Whether the ambient transaction has its outcome. Whoever keeps this box does not keep the writes alive.</summary>
-    public StrongBox<bool> IsCompleted { get; } = new();
+    public bool IsAborted => ambient.TransactionInformation.Status == TransactionStatus.Aborted;
 
     /// <summary>Whether the transaction has ended, and nothing here uses its session any more.</summary>
     public bool IsOver => Volatile.Read(ref _isOver);
@@ -81,6 +79,12 @@ internal sealed class ScopeEnlistment(Transaction ambient, SqlEngine engine) : I
         shared.Enter();
         try
         {
+            if (shared.Session is null && own.Engine.Client != engine.Client && shared.HasKeys)
+            {
+                throw new NotSupportedException("This process has taken over a shared directory, so a connection that was opened outside "
+                    + "the transaction cannot join its keys. Open the connection inside the TransactionScope.");
+            }
+
             if (shared.Session is null)
             {
                 own.Transaction.Begin(new TransactionModes(0, Level, IsReadOnly: null, IsDeferrable: null), isImplicit: false);
@@ -147,7 +151,7 @@ internal sealed class ScopeEnlistment(Transaction ambient, SqlEngine engine) : I
         enlistment.Done();
         if (!wasCommitted)
         {
-            throw new InvalidOperationException("The keys of the TransactionScope were not committed, because they have joined the "
+            throw new InvalidOperationException("The writes of the TransactionScope were not committed, because they have joined the "
                 + "transaction of an Npgsql connection that is not enlisted. Use such a connection under TransactionScopeOption.Suppress.");
         }
     }

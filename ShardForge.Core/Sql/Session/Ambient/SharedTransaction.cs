@@ -24,6 +24,9 @@ internal sealed class SharedTransaction(SqlEngine engine, bool isSerializable)
 
     public bool IsSerializable => isSerializable;
 
+    /// <summary>Whether keys have begun the transaction, and no session has adopted it yet.</summary>
+    public bool HasKeys => _ofKeys is not null;
+
     public bool HasEnded => _hasEnded;
 
     /// <summary>Whether a <c>COMMIT</c> must fail, because the outcome belongs to an ambient transaction that is not complete.</summary>
@@ -55,7 +58,7 @@ internal sealed class SharedTransaction(SqlEngine engine, bool isSerializable)
                 await Session.Transaction.OpenAsync(cancellationToken).ConfigureAwait(false);
             ClientTransaction transaction = Session?.Transaction.ShareWithKeys()
                 ?? (_ofKeys ??= await BeginAsync(cancellationToken).ConfigureAwait(false));
-            return await call(new ShardForgeTransaction(transaction, engine.Client.Context)).ConfigureAwait(false);
+            return await call(new ShardForgeTransaction(transaction, (Session?.Engine ?? engine).Client.Context)).ConfigureAwait(false);
         }
         catch (TransactionConflictException conflict)
         {

@@ -51,6 +51,7 @@ internal sealed record DatabaseLogin(SqlEngine Engine, DatabaseEntry Database, R
         if (user is null && TryOpenNow(node, name) is { } session)
             return session;
         CatalogImage cluster;
+        bool isCurrent = true;
         try
         {
             cluster = await node.Catalogs.Versions.ReadLatestAsync(node.Client, cancellationToken).ConfigureAwait(false);
@@ -58,12 +59,23 @@ internal sealed record DatabaseLogin(SqlEngine Engine, DatabaseEntry Database, R
         catch (Exception error) when ((name ?? user) is null && error is ShardForgeException or ObjectDisposedException)
         {
             // Opening the default database does not fail. Its statements report the outage.
-            cluster = node.Catalogs.Versions.Last?.Item2 ?? CatalogImage.Empty;
+            (cluster, isCurrent) = (node.Catalogs.Versions.Last?.Item2 ?? CatalogImage.Empty, false);
         }
 
         Role role = user is null ? Role.Administrator
             : cluster.Security.Find(user) ?? throw new SqlException(SqlState.InvalidAuthorization, $"role \"{user}\" does not exist");
-        return (await FindAsync(node, cluster, name, role, cancellationToken).ConfigureAwait(false)).Open();
+        SqlSession opened = (await FindAsync(node, cluster, name, role, cancellationToken).ConfigureAwait(false)).Open();
+        opened.LacksStoredSettings = !isCurrent;
+        return opened;
+    }
+
+    /// <summary>Gives a session that was opened during an outage the settings of its role and database, before its first command.</summary>
+    public static async Task CatchUpAsync(SqlSession session, CancellationToken cancellationToken)
+    {
+        SqlEngine node = session.Engine;
+        StoredSettings.Apply(session, await node.Catalogs.Versions.ReadLatestAsync(node.Client, cancellationToken).ConfigureAwait(false));
+        session.Settings.UseAsDefaults();
+        session.LacksStoredSettings = false;
     }
 
     /// <summary>Returns a closed session with the settings that the administrator gets in a version of a database's catalog.</summary>
