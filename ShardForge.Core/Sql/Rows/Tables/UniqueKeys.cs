@@ -251,7 +251,8 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     private bool HasNull(TableIndex index, SqlValue[] row) =>
         Enumerable.Range(0, index.Columns.Count).Any(i => LayoutOf(index).ValueOf(i, row).IsNull);
 
-    private static bool IsAmong(TableIndex index, IReadOnlyList<TableIndex>? among) => among?.Any(each => each.Id == index.Id) != false;
+    private static bool IsAmong(TableIndex index, IReadOnlyList<TableIndex>? among) =>
+        among is null || among.Select(static each => each.Id).Contains(index.Id);
 
     public static bool IsSame(byte[]? key, byte[]? other) => key is not null && other is not null && key.AsSpan().SequenceEqual(other);
 }
