@@ -47,6 +47,9 @@ internal static class FeatureLevels
     /// <summary>Index entries that are computed with the results that 0.7 has corrected, such as those of a numeric power.</summary>
     public const int CorrectedIndexes = Release07;
 
+    /// <summary>Stored calls of <c>float8_accum</c> and its relatives.</summary>
+    public const int FloatAccumulators = Release07;
+
     /// <summary>Commit timestamps that are rounded up to the next one that the oracle can issue (R174).</summary>
     public const int SpacedCommits = Release06;
 

@@ -120,6 +120,9 @@ internal abstract class BindContext
     /// <summary>Whether an expression has one of the <see cref="CorrectedResults"/>. Known only with <see cref="Names"/>.</summary>
     public bool HasCorrectedResults { get; set; }
 
+    /// <summary>The value of <c>merge_action()</c> and its scope, while the RETURNING list of MERGE is bound.</summary>
+    public (Scope Scope, SlotValue Value)? MergeAction { get; set; }
+
     /// <summary>The user-defined types and routines that the statement references.</summary>
     public List<UsedObject> Objects { get; } = [];
 

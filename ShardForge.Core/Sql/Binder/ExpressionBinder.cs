@@ -138,6 +138,8 @@ internal sealed class ExpressionBinder
         RowConstructor row => new RowBinder(_plan).Bind(row, scope),
         CollateExpression collate => BindCollate(collate, scope),
         SqlValueFunction value => CallBinder.BindSessionValue(value),
+        FunctionCall { Name: { Schema: null, Name: "merge_action" }, Arguments: [] } when _plan.MergeAction is var (owner, action) =>
+            scope.Refer(owner, action),
         FunctionCall call => _calls.Bind(_plan.Parameters.ResolveVoid(call), scope),
         GroupingCall grouping => BindGrouping(grouping, scope),
         DefaultValue => throw new SqlException(SqlState.SyntaxError, "DEFAULT is not allowed in this context", expression.Position),

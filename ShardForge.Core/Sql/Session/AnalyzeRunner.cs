@@ -30,7 +30,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         if (statement.IsVacuum
             && _server.SessionAs<IPlannerSession>().Transaction is { Status: not TransactionStatus.Idle, IsImplicit: false })
             throw new SqlException(SqlState.ActiveTransaction, "VACUUM cannot run inside a transaction block");
-        foreach ((Table planned, IReadOnlyList<Column> columns) in FindTables().ToArray())
+        foreach ((Table planned, IReadOnlyList<Column> columns) in IsOn("only_database_stats") ? [] : FindTables().ToArray())
         {
             if (!plan.Catalog.Security.Owns(_server.User, Oids.Of(planned.Id)))
             {
@@ -149,8 +149,8 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
         foreach (OptionItem option in statement.Options)
         {
             bool isOfVacuum = option.Name is "analyze" or "analyse" or "full" or "freeze" or "disable_page_skipping" or "index_cleanup"
-                or "process_toast" or "truncate" or "parallel";
-            if (option.Name is not ("verbose" or "skip_locked") && !(isOfVacuum && statement.IsVacuum))
+                or "process_toast" or "process_main" or "truncate" or "parallel" or "skip_database_stats" or "only_database_stats";
+            if (option.Name is not ("verbose" or "skip_locked" or "buffer_usage_limit") && !(isOfVacuum && statement.IsVacuum))
                 throw new SqlException(SqlState.SyntaxError, $"unrecognized {Tag} option \"{option.Name}\"", option.Position);
         }
 
@@ -168,6 +168,13 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
             if (plan.FindTable(named.Name) is null && plan.FindView(named.Name) is not null)
             {
                 Skip(named.Name.Name, "it is a view, so nobody can");
+                continue;
+            }
+
+            // The system catalogs are computed, so there is nothing to do for those that vacuumdb lists.
+            if (plan.FindTable(named.Name) is null
+                && SystemRelation.TryGet(named.Name.Schema ?? SystemRelation.PgCatalog, named.Name.Name, out _))
+            {
                 continue;
             }
 

@@ -23,7 +23,7 @@ internal static class MissingFeatures
         "pg_database_collation_actual_version", "pg_encoding_max_length", "pg_extension_config_dump", "pg_extension_update_paths",
         "pg_get_catalog_foreign_keys", "pg_import_system_collations",
         "pg_rotate_logfile", "pg_safe_snapshot_blocking_pids", "pg_settings_get_flags", "pg_stat_force_next_flush",
-        "pg_tablespace_databases", "float8_accum", "float8_avg", "int4_sum", "array_larger", "array_smaller",
+        "pg_tablespace_databases", "int4_sum", "array_larger", "array_smaller",
         "armor", "dearmor", "pgp_key_id", "pgp_pub_encrypt", "pgp_pub_decrypt",
         "cash_words", "cashlarger", "cashsmaller", "crosstab2", "crosstab3", "crosstab4", "connectby", "normal_rand",
         "makeaclitem", "has_parameter_privilege", "pg_column_compression",

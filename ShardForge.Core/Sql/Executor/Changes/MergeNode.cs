@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using ShardForge.Replication.RowLocks;
+using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Partitions;
@@ -35,6 +36,9 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
     /// <summary>Whether no action gives up a unique value, so that a subscriber can apply them in any order.</summary>
     private bool AreIndependent => !target.Table.Indexes.Any(static index => index.IsExclusion)
         && steps.All(static step => step.Change is null or InsertNode or PartitionInsertNode or UpdateNode { KeepsUniqueKeys: true });
+
+    /// <summary>With WHEN NOT MATCHED BY SOURCE, the source's tables, of which the last has one column that marks a source row.</summary>
+    public IReadOnlyList<ScopeTable>? SourceTables { get; init; }
 
     public override string Describe() => $"Merge on {target.Table.Name}";
 
@@ -92,7 +96,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         List<SqlValue[]> open, StatementRun reading, StatementRun run, SqlValue[] seed)
     {
         List<(SqlValue[] Row, MergeStep Step)> chosen = await ChooseAsync(open, reading, seed).ConfigureAwait(false);
-        HashSet<SqlValue[]> reopened = await LockAsync(chosen.FindAll(ChangesTarget), run).ConfigureAwait(false);
+        HashSet<SqlValue[]> reopened = await LockAsync(chosen.FindAll(ChangesTarget), open, run).ConfigureAwait(false);
         if (reopened.Count > 0)
         {
             chosen.RemoveAll(each => reopened.Contains(each.Row));
@@ -116,7 +120,10 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         {
             run.KeepResult(step.Rows, some);
             await foreach (List<SqlValue[]> rows in step.Change!.ReadAsync(run, seed).ConfigureAwait(false))
+            {
+                rows.ForEach(row => step.Returned.Apply(row, run));
                 yield return rows;
+            }
         }
     }
 
@@ -131,7 +138,11 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         {
             run.KeepResult(step.Rows, some.ToList());
             await foreach (List<SqlValue[]> rows in step.Change!.ReadAsync(run, seed).ConfigureAwait(false))
+            {
+                rows.ForEach(row => step.Returned.Apply(row, run));
                 changed.AddRange(rows);
+            }
+
             order.Place(some, row => positions[row]);
         }
 
@@ -168,6 +179,8 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         Hint = "Ensure that not more than one source row matches any one target row.",
     };
 
+    private bool LacksSource(SqlValue[] row) => SourceTables is not null && row[SourceTables[^1].Columns[0].Slot].IsNull;
+
     private static bool Deletes(MergeStep step) => step.Change is DeleteNode or PartitionChangeNode { IsDelete: true };
 
     private static bool ChangesTarget((SqlValue[] Row, MergeStep Step) each) => each.Step is { IsMatched: true, Change: not null };
@@ -177,7 +190,8 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         List<(SqlValue[] Row, MergeStep Step)> chosen = [];
         foreach (MergeStep step in steps)
         {
-            run.KeepResult(step.Rows, open.FindAll(row => row[target.KeySlot].IsNull != step.IsMatched));
+            run.KeepResult(step.Rows,
+                open.FindAll(row => row[target.KeySlot].IsNull != step.IsMatched && LacksSource(row) == step.LacksSource));
             using StatementMemory.Share share = run.Memory.OpenForSpilling();
             List<SqlValue[]> rows = await step.Choice.ReadAllAsync(run, seed, share).ConfigureAwait(false);
             open = [.. open.Except(rows)];
@@ -188,7 +202,9 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
     }
 
     /// <summary>Locks the matched target rows, and returns the rows whose branches must be chosen again.</summary>
-    private async ValueTask<HashSet<SqlValue[]>> LockAsync(List<(SqlValue[] Row, MergeStep Step)> matched, StatementRun run)
+    /// <remarks>A target row that no longer joins has lost its source row too, and is added to <paramref name="open"/>.</remarks>
+    private async ValueTask<HashSet<SqlValue[]>> LockAsync(
+        List<(SqlValue[] Row, MergeStep Step)> matched, List<SqlValue[]> open, StatementRun run)
     {
         HashSet<SqlValue[]> reopened = [];
         foreach ((SqlValue[] Row, MergeStep Step)[] some in matched.OrderBy(each => each.Row[target.KeySlot].Bytes, ByteOrder.Instance)
@@ -208,8 +224,15 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
                 run.Transaction.Rows.KeepLockOnly(newest.Key);
                 if (newest.State == RowState.Changed)
                     await target.Of(row).ReplaceVersionAsync(newest, row, run).ConfigureAwait(false);
-                if (newest.State == RowState.Changed && await recheck.HoldsAsync(row, run).ConfigureAwait(false))
+                if (newest.State == RowState.Changed && (LacksSource(row) || await recheck.HoldsAsync(row, run).ConfigureAwait(false)))
                     continue;
+                if (newest.State == RowState.Changed && SourceTables is not null)
+                {
+                    open.Add(Copy(row));
+                    RowRecheck.SetNull(SourceTables, open[^1]);
+                    reopened.Add(open[^1]);
+                }
+
                 RowRecheck.SetNull([target.Names], row);
                 row[target.KeySlot] = SqlValue.Null;
             }

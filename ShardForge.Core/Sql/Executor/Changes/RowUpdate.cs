@@ -27,6 +27,9 @@ internal sealed record RowUpdate(
 
     public PolicyCheck? Policies { get; init; }
 
+    /// <summary>What RETURNING needs of the old row, whose slots get the new values.</summary>
+    public required SlotCopies OldRow { get; init; }
+
     /// <summary>For ON CONFLICT and MERGE, the policies that the existing row must satisfy.</summary>
     public PolicyCheck? OldRowPolicies { get; init; }
 
@@ -82,6 +85,7 @@ internal sealed record RowUpdate(
             await OldRowPolicies.CheckAsync(shown, run).ConfigureAwait(false);
         if (Steps is not null)
             await RunAsync(Steps, shown, run).ConfigureAwait(false);
+        OldRow.Apply(shown, run);
         SqlValue[] row = old.AsSpan().ToArray();
         for (int i = 0; i < row.Length; i++)
         {

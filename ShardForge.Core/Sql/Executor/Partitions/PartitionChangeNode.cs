@@ -62,6 +62,9 @@ internal sealed class RowMover(
     /// </summary>
     public required IReadOnlyDictionary<long, TriggerSet> Triggers { get; init; }
 
+    /// <inheritdoc cref="RowUpdate.OldRow"/>
+    public required SlotCopies OldRow { get; init; }
+
     /// <summary>Whether triggers see the order of the changes, so that each row is finished before the next.</summary>
     public bool IsRowByRow { get; init; }
 
@@ -110,6 +113,7 @@ internal sealed class RowMover(
     /// <returns>The new row of the partitioned table, or null if a trigger has skipped it.</returns>
     private async ValueTask<SqlValue[]?> ComputeAsync(TargetRows leaf, TriggerSet? triggers, SqlValue[] shown, StatementRun run)
     {
+        OldRow.Apply(shown, run);
         SqlValue[] next = new SqlValue[found.Target.Table.Columns.Count];
         BoundExpression.EvaluateAll(values, shown, run).CopyTo(next, 0);
         if (triggers is null)

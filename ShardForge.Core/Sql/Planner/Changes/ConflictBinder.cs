@@ -65,6 +65,7 @@ internal sealed class ConflictBinder(PlanContext plan, ConflictClause clause, Mo
         {
             ConditionSteps = TakeSteps(both),
             Steps = steps,
+            OldRow = target.OldRow,
             Triggers = new TriggerPlanner(plan).BindUpdate(table, assigned),
             Policies = target.Security?.CheckNew(PolicyCommand.Update),
             OldRowPolicies = target.Security?.CheckOld(PolicyCommand.Update, "new row"),

@@ -29,6 +29,12 @@ internal sealed class InsertPlanner(PlanContext plan)
     /// <summary>Whether this is an action of MERGE, which fires the statement triggers itself.</summary>
     public bool IsOfMerge { get; init; }
 
+    /// <summary>Whether that MERGE returns the rows.</summary>
+    public bool AreRowsRead { get; init; }
+
+    /// <summary>The columns whose slots have the inserted row, once the statement is planned.</summary>
+    public ScopeTable? Inserted { get; private set; }
+
     public QueryPlan Plan(Insert insert, Scope? outer = null)
     {
         Scope around = _changes.CreateScope(insert.With, outer);
@@ -70,7 +76,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         }
 
         (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(table, target.Item.Names);
-        target.Security?.IsRead = insert.OnConflict is { Constraint: not null } or { Keys.Count: > 0 };
+        Inserted = target.Names;
+        target.Security?.IsRead = AreRowsRead || insert.OnConflict is { Constraint: not null } or { Keys.Count: > 0 };
         target.Security?.NoteReads(target, scope, where: null, [], insert.Returning);
         InsertNode node = new InsertNode
         {
@@ -79,7 +86,8 @@ internal sealed class InsertPlanner(PlanContext plan)
             SourceOnlyReads = plan.Targets.Count == 1 && !plan.CallsVolatileRoutine,
             IsCopy = CopiedRows is not null,
             Values = values,
-            Sequences = [.. table.Columns.Select(column => column.SequenceId is { } id ? plan.Catalog.GetSequence(id) : null)],
+            Sequences = [.. table.Columns.Zip(columns,
+                (own, given) => (own.SequenceId ?? given.SequenceId) is { } id ? plan.Catalog.GetSequence(id) : null)],
             Rules = rules,
             Checks = checks,
             Triggers = new TriggerPlanner(plan).Bind(table, TriggerType.Insert),
@@ -92,7 +100,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         change = IsOfMerge ? change : TriggerPlanner.Around(change, node.Triggers, node.OnConflict?.Update?.Triggers);
         QueryPlan result = _changes.AddReturning(target, change, hasNewRows: true, insert.Returning, scope);
         node.OutputMayFail = !isSingleRow
-            && (result.Node != change || result.Columns.Any(static each => each.Value is not (SlotValue or ConstantValue)));
+            && (AreRowsRead || result.Node != change || result.Columns.Any(static each => each.Value is not (SlotValue or ConstantValue)));
         return Complete(result, isSingleRow);
     }
 

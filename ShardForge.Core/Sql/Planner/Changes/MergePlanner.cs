@@ -11,6 +11,7 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Planner.Changes;
 
@@ -20,12 +21,17 @@ namespace ShardForge.Sql.Planner.Changes;
 internal sealed class MergePlanner(PlanContext plan, Merge merge)
 {
     private readonly ModifyPlanner _changes = new(plan);
+    private readonly Dictionary<MergeBranch, ScopeTable> _inserted = new(ReferenceEqualityComparer.Instance);
     private TriggerSet? _onUpdate, _onDelete;
 
-    public QueryPlan Plan()
+    /// <remarks><paramref name="outer"/> is the scope of the enclosing statement if this one is a CTE.</remarks>
+    public QueryPlan Plan(Scope? outer = null)
     {
-        Scope around = _changes.CreateScope(merge.With, around: null);
+        Scope around = _changes.CreateScope(merge.With, outer);
         (Scope unmatched, Scope matched) = (new(around), new(around));
+        bool keepsTarget = merge.Branches.Any(static branch => branch.LacksSource);
+        if (plan.Names is not null && (keepsTarget || merge.Returning.Count > 0))
+            throw SqlException.NotSupported("MERGE with RETURNING or NOT MATCHED BY SOURCE in a stored definition", merge.Position);
         if (!merge.Target.IsOnly && plan.FindTable(merge.Target.Name) is { } parent && plan.Catalog.HeirsOf(parent).Any())
             throw SqlException.NotSupported("MERGE into a table with children, unless it has ONLY,", merge.Position);
         if (plan.FindTable(merge.Target.Name) is { } ruled && plan.Catalog.FindRules(ruled.Id)?.Rewrites.Count > 0)
@@ -55,28 +61,80 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         plan.Subqueries.ConditionSubqueries.MoveFrom(matched);
 
         target.Security?.NoteReads(target, matched, where: null, [], []);
+        target.Security?.IsRead |= merge.Returning.Count > 0;
+        ScopeColumn? marker = keepsTarget ? new(plan.Layout, "", SqlTypes.Boolean, TypeModifier.None) { IsHidden = true } : null;
+        if (marker is not null)
+            source = new ExtendedItem(source, new ScopeTable("", [marker]), [new ConstantValue(SqlTypes.Boolean, SqlValue.From(true))]);
         TriggerSet?[] triggers = BindTriggers(target.Item.Table);
 
         List<MergeStep> steps = [];
         foreach (MergeBranch branch in merge.Branches)
         {
-            if (merge.Branches.Take(steps.Count).Any(other => other.IsMatched == branch.IsMatched && other.Condition is null))
+            if (merge.Branches.Take(steps.Count)
+                .Any(other => other.IsMatched == branch.IsMatched && other.LacksSource == branch.LacksSource && other.Condition is null))
+            {
                 throw new SqlException(SqlState.SyntaxError, "unreachable WHEN clause specified after unconditional WHEN clause");
-            steps.Add(Bind(branch, target, branch.IsMatched ? matched : unmatched));
+            }
+
+            Scope scope = branch.LacksSource ? new Scope(around) { Tables = { target.Names } } : branch.IsMatched ? matched : unmatched;
+            steps.Add(Bind(branch, target, scope));
         }
 
+        Scope returning = new(around);
+        returning.Tables.AddRange([.. unmatched.Tables, target.Names]);
+        (List<OutputColumn> columns, int[] slots) = merge.Returning.Count > 0 ? BindReturning(target, steps, returning, marker) : ([], []);
         if (target.Names.Columns.Any(static column => column.IsNamed))
             target.Security?.Restrict(PolicyCommand.Select);
-        JoinItem joined = merge.Branches.All(static branch => branch.IsMatched)
-            ? new JoinedItem([source, target.Item], on) : new OuterJoinItem(source, target.Item, on);
+        JoinItem joined = (merge.Branches.Any(static branch => !branch.IsMatched), keepsTarget) switch
+        {
+            (false, false) => new JoinedItem([source, target.Item], on),
+            (true, false) => new OuterJoinItem(source, target.Item, on),
+            (false, true) => new OuterJoinItem(target.Item, source, on),
+            (true, true) => new FullJoinItem(source, target.Item, on, plan.Subqueries.ConditionSubqueries.NeededBy(on)),
+        };
         PlanNode rows = joined.Plan(plan, [], RowGoal.All).Node;
         RowRecheck recheck = new RecheckPlanner(plan, [target.Item]).Plan([], on, []);
         plan.NeedsLocks = true;
         MergeNode node = new(rows, RecheckPlanner.Describe(target.Item), recheck, steps)
         {
             KeepsOrder = Array.Exists(triggers, static set => set is { HasBeforeRow: true } or { HasAfterRow: true }),
+            SourceTables = keepsTarget ? source.Tables : null,
         };
-        return new QueryPlan(TriggerPlanner.Around(node, triggers), [], IsCorrelated: false);
+        PlanNode change = TriggerPlanner.Around(node, triggers);
+        change = slots.Length == 0 ? change : SubqueryBinder.Apply(new ReturningNode(change, new SlotCopies(), slots), returning);
+        return new QueryPlan(change, columns, IsCorrelated: false);
+    }
+
+    /// <summary>Binds RETURNING, and has each branch fill the slots that it reads. <paramref name="marker"/> marks a source row.</summary>
+    private (List<OutputColumn> Columns, int[] Slots) BindReturning(
+        ModifyTarget target, List<MergeStep> steps, Scope scope, ScopeColumn? marker)
+    {
+        SlotValue action = new(SqlTypes.Text, TypeModifier.None, plan.Layout.Allocate());
+        (ScopeTable Table, ScopeColumn? NeverNull)[] optional = [.. scope.Tables.SkipLast(1)
+            .Where(table => marker is not null && !table.IsNullable).Select(static table => (table, table.NeverNull))];
+        Array.ForEach(optional, each => (each.Table.IsNullable, each.Table.NeverNull) = (true, marker));
+        plan.MergeAction = (scope, action);
+        (List<OutputColumn> columns, RowVersionNames versions) = _changes.BindReturning(target, merge.Returning, scope);
+        plan.MergeAction = null;
+        Array.ForEach(optional, static each => (each.Table.IsNullable, each.Table.NeverNull) = (false, each.NeverNull));
+
+        (List<(int, BoundExpression)> old, List<(int, BoundExpression)> @new) = (versions.ReadOld(), versions.ReadNew());
+        target.OldRow.All.AddRange(old);
+        foreach ((MergeBranch branch, MergeStep step) in merge.Branches.Zip(steps))
+        {
+            string name = branch.Action switch { MergeInsert => "INSERT", MergeDelete => "DELETE", _ => "UPDATE" };
+            step.Returned.All.Add((action.Slot, new ConstantValue(SqlTypes.Text, SqlValue.From(name))));
+            IReadOnlyList<ScopeColumn> inserted = _inserted.GetValueOrDefault(branch)?.Columns ?? [];
+            foreach ((ScopeColumn column, ScopeColumn given) in target.Names.Columns.Zip(inserted))
+            {
+                if (column.UsedSlot >= 0)
+                    step.Returned.All.Add((column.Slot, given.Read(table: null, isStored: true)));
+            }
+
+            step.Returned.All.AddRange(branch.Action is MergeDelete ? old : @new);
+        }
+
+        return (columns, [action.Slot, .. versions.Slots]);
     }
 
     /// <summary>Binds the triggers of the operations that any branch names. UPDATE OF counts the columns of all branches.</summary>
@@ -102,10 +160,10 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
             MergeDelete => new PartitionChangePlanner(plan, item).Delete(new TargetRows(rows, RecheckPlanner.Describe(item), recheck: null),
                 _onDelete, target.Security?.CheckOld(PolicyCommand.Delete, "target row")),
             MergeUpdate update => BindUpdate(update, target, rows, scope),
-            MergeInsert insert => BindInsert(insert, target, rows, scope),
+            MergeInsert insert => BindInsert(branch, insert, target, rows, scope),
             _ => null,
         };
-        return new MergeStep(branch.IsMatched, rows, SubqueryBinder.Apply(choice, scope), change);
+        return new MergeStep(branch.IsMatched, rows, SubqueryBinder.Apply(choice, scope), change) { LacksSource = branch.LacksSource };
     }
 
     private PlanNode BindUpdate(MergeUpdate update, ModifyTarget target, PlanNode rows, Scope scope)
@@ -118,12 +176,13 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
             new RowUpdate(item.Table, values, rules, checks, Condition: null)
             {
                 Triggers = _onUpdate,
+                OldRow = target.OldRow,
                 Policies = target.Security?.CheckNew(PolicyCommand.Update),
                 OldRowPolicies = target.Security?.CheckOld(PolicyCommand.Update, "target row"),
             });
     }
 
-    private PlanNode BindInsert(MergeInsert action, ModifyTarget target, PlanNode rows, Scope scope)
+    private PlanNode BindInsert(MergeBranch branch, MergeInsert action, ModifyTarget target, PlanNode rows, Scope scope)
     {
         IReadOnlyList<Expression> values = action.Values ?? [];
         IReadOnlyList<AssignmentTarget> columns = action.Columns.Count > 0 ? action.Columns
@@ -141,7 +200,14 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         };
         OutputColumn[] given = [.. values.Where(static value => value is not DefaultValue)
             .Select(value => new OutputColumn("value", plan.Expressions.Bind(value, scope)))];
-        return new InsertPlanner(plan) { CopiedRows = new QueryPlan(rows, given, IsCorrelated: false), IsOfMerge = true }
-            .Plan(insert).Node;
+        InsertPlanner planner = new(plan)
+        {
+            CopiedRows = new QueryPlan(rows, given, IsCorrelated: false),
+            IsOfMerge = true,
+            AreRowsRead = merge.Returning.Count > 0,
+        };
+        PlanNode node = planner.Plan(insert).Node;
+        _inserted[branch] = planner.Inserted!;
+        return node;
     }
 }

@@ -53,6 +53,7 @@ internal sealed class ModifyPlanner(PlanContext plan)
         RowUpdate change = new(target.Table, values, rules, checks, Condition: null)
         {
             Triggers = triggers,
+            OldRow = named.OldRow,
             Policies = named.Security?.CheckNew(PolicyCommand.Update),
         };
         PlanNode node = TriggerPlanner.Around(new PartitionChangePlanner(plan, target).Update(found, change), triggers);
@@ -87,7 +88,8 @@ internal sealed class ModifyPlanner(PlanContext plan)
         plan.NeedsLocks = true;
         TriggerSet triggers = new TriggerPlanner(plan).Bind(target.Item.Table, operation, ordinal => values[ordinal] is not null)
             ?? new TriggerSet(target.Item.Table.Id, operation, target.Item.Table.Columns.Count, []);
-        PlanNode node = TriggerPlanner.Around(new InsteadOfNode(source, triggers, operation, target.Item.Names, values), triggers);
+        PlanNode node = TriggerPlanner.Around(
+            new InsteadOfNode(source, triggers, operation, target.Item.Names, values) { OldRow = target.OldRow }, triggers);
         return AddReturning(target, node, hasNewRows: operation != TriggerType.Delete, returning, scope);
     }
 
@@ -157,10 +159,24 @@ internal sealed class ModifyPlanner(PlanContext plan)
     {
         if (returning.Count == 0)
             return new QueryPlan(target.Finish(node, hasNewRows), [], IsCorrelated: false);
+        (List<OutputColumn> columns, RowVersionNames versions) = BindReturning(target, returning, scope);
+        SlotCopies after = new();
+        (List<(int, BoundExpression)> old, List<(int, BoundExpression)> @new) = (versions.ReadOld(), versions.ReadNew());
+        after.All.AddRange(hasNewRows ? @new : old);
+        target.OldRow.All.AddRange(old);
+        node = target.Finish(node, hasNewRows);
+        node = versions.Slots.ToArray() is [_, ..] slots ? new ReturningNode(node, after, slots) : node;
+        return new QueryPlan(SubqueryBinder.Apply(node, scope), columns, IsCorrelated: false);
+    }
+
+    public (List<OutputColumn> Columns, RowVersionNames Versions) BindReturning(
+        ModifyTarget target, IReadOnlyList<SelectItem> returning, Scope scope)
+    {
+        RowVersionNames versions = RowVersionNames.AddTo(scope, returning, target, plan);
         List<OutputColumn> columns = OrderedCalls.Bind(plan, scope, returning, () => new SelectPlanner(plan).BindItems(returning, scope));
         SizeLimits.CheckEntries(columns.Count, "target lists");
         plan.HideWritesFrom(scope);
-        return new QueryPlan(SubqueryBinder.Apply(target.Finish(node, hasNewRows), scope), columns, IsCorrelated: false);
+        return (columns, versions);
     }
 
     // ---- assignments and defaults

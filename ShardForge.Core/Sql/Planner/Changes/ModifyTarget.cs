@@ -95,6 +95,9 @@ internal sealed class ModifyTarget
     /// <summary>The table's row-level security, or null if none applies.</summary>
     public RowSecurityPlanner? Security { get; }
 
+    /// <inheritdoc cref="RowUpdate.OldRow"/>
+    public SlotCopies OldRow { get; } = new();
+
     public bool IsView => _view is not null || HasTriggersInstead;
 
     public string? ViewName => _view?.Name;
@@ -125,10 +128,16 @@ internal sealed class ModifyTarget
         _inner is null ? shown == Item.Names.Columns[ordinal] : shown.Original is { } original && _inner.IsColumn(original, ordinal);
 
     private IReadOnlyList<Column> GetInheritedColumns() => _inner is null || (_inner._inner is null && HasTriggersInstead)
-        ? Item.Table.Columns
+        ? TableColumns
         : _inner._inner is not null ? _inner.GetColumnsToInsert()
-        : [.. Item.Table.Columns.Select((column, i) => column is { Generated: null, DeclaredType.Definition.Default: not null }
+        : [.. TableColumns.Select((column, i) => column is { Generated: null, DeclaredType.Definition.Default: not null }
             && Names.Columns.Any(shown => shown.Original == Item.Names.Columns[i]) ? WithViewDefault(column) : column)];
+
+    // A partition draws from the identity of the table above it, and takes explicit values whatever that one says.
+    private IReadOnlyList<Column> TableColumns => Item.Table.Parent == 0 ? Item.Table.Columns : [.. Item.Table.Columns.Select(column =>
+        column is { Default: null, SequenceId: null } && _plan.Catalog.LineOf(Item.Table).SelectMany(static table => table.Columns)
+            .FirstOrDefault(each => each.Identity != IdentityKind.None && each.Name == column.Name) is { } above
+            ? column with { Identity = IdentityKind.ByDefault, SequenceId = above.SequenceId } : column)];
 
     /// <summary>Returns a table's column without a default of its own, as a view shows it.</summary>
     private static Column WithViewDefault(Column column) => column with { Default = null, SequenceId = null };

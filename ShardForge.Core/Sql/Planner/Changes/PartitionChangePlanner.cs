@@ -71,6 +71,7 @@ internal sealed class PartitionChangePlanner(PlanContext plan, TableItem item)
             PlanRouting(conflict: null, update.Triggers, update.Policies), PlanDeletes(locked, update.Triggers, update.OldRowPolicies))
         {
             Triggers = early,
+            OldRow = update.OldRow,
             IsRowByRow = _hasTriggers,
         });
     }
@@ -114,6 +115,7 @@ internal sealed class PartitionChangePlanner(PlanContext plan, TableItem item)
         {
             ConditionSteps = update.ConditionSteps,
             Steps = update.Steps,
+            OldRow = update.OldRow,
             Triggers = BindTriggers(leaf, TriggerType.Update, update.Triggers, values),
             Policies = update.Policies,
             OldRowPolicies = update.OldRowPolicies,

@@ -57,7 +57,9 @@ internal sealed class RowSecurityPlanner
         if (where is not (null or CurrentRowOf))
             _plan.Expressions.BindCondition(where, trial, "WHERE");
         new ModifyPlanner(_plan).BindAssignments(target, assignments, trial);
+        RowVersionNames versions = RowVersionNames.AddTo(trial, returning, target, _plan);
         new SelectPlanner(_plan).BindItems(returning, trial);
+        _ = (versions.ReadOld(), versions.ReadNew());
         target.ForgetSlotReads();
         IsRead |= target.Names.Columns.Any(static column => column.IsNamed);
     }

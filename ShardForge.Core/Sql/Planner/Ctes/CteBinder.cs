@@ -40,7 +40,7 @@ internal sealed class CteBinder(PlanContext plan, Scope scope)
             entry.Prepare(position: 0);
     }
 
-    /// <summary>Plans a data-modifying CTE (INSERT, UPDATE or DELETE in WITH).</summary>
+    /// <summary>Plans a data-modifying CTE (INSERT, UPDATE, DELETE or MERGE in WITH).</summary>
     public QueryPlan PlanChange(CommonTableExpression table)
     {
         if (scope.Outer is not null)
@@ -56,6 +56,7 @@ internal sealed class CteBinder(PlanContext plan, Scope scope)
             Insert insert => new InsertPlanner(plan).Plan(insert, scope),
             Update update => new ModifyPlanner(plan).PlanUpdate(update, scope),
             Delete delete => new ModifyPlanner(plan).PlanDelete(delete, scope),
+            Merge merge when plan.Names is null => new MergePlanner(plan, merge).Plan(scope),
             _ => throw SqlException.NotSupported($"{table.Body.GetType().Name} in WITH", table.Body.Position),
         };
         CteScanNode rows = new(change.Node, table.Name);

@@ -195,6 +195,8 @@ internal sealed class RuleInput
         });
         scope.Tables.AddRange(hasOtherTables && _query.Statement is not Insert ? Scope.Tables.Skip(1) : []);
         ProjectNode row = new(action.Node, [.. action.Columns.Select(static column => column.Value)], slots);
-        return _changes.AddReturning(target, row, hasNewRows: false, _query.Returning, scope);
+
+        // The action returns one version of the row, so the plain list has no OLD and NEW.
+        return _changes.AddReturning(target, row, hasNewRows: false, [.. _query.Returning], scope);
     });
 }

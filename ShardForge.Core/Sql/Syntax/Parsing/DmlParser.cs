@@ -125,7 +125,33 @@ internal sealed class DmlParser(Grammar grammar)
         return new CurrentRowOf(position, _tokens.Name());
     }
 
-    private List<SelectItem> ParseReturning() => _tokens.Accept("returning") ? _grammar.Queries.ParseItems() : [];
+    private IReadOnlyList<SelectItem> ParseReturning()
+    {
+        if (!_tokens.Accept("returning"))
+            return [];
+        int start = _tokens.Index;
+        ILookup<bool, string> names = (_tokens.Accept("with") ? _tokens.ListInBrackets(ParseVersionName) : [])
+            .ToLookup(static each => each.IsOld, static each => each.Name);
+        if (names.FirstOrDefault(static same => same.Count() > 1) is { } twice)
+            throw new SqlException(SqlState.SyntaxError, $"{(twice.Key ? "OLD" : "NEW")} cannot be specified multiple times");
+        List<SelectItem> items = _grammar.Queries.ParseItems();
+        foreach (Token token in _tokens.TakenSince(start))
+        {
+            if (token.Text is "old" or "new")
+                return new ReturningVersions(items, names[true].FirstOrDefault(), names[false].FirstOrDefault());
+        }
+
+        return items;
+    }
+
+    private (bool IsOld, string Name) ParseVersionName()
+    {
+        bool isOld = _tokens.Accept("old");
+        if (!isOld)
+            _tokens.Expect("new");
+        _tokens.Expect("as");
+        return (isOld, _tokens.Name());
+    }
 
     // ---- MERGE
 
@@ -143,7 +169,7 @@ internal sealed class DmlParser(Grammar grammar)
             branches.Add(ParseBranch());
         }
         while (_tokens.Is("when"));
-        return new Merge(position, target, source, on, branches) { With = with };
+        return new Merge(position, target, source, on, branches) { With = with, Returning = ParseReturning() };
     }
 
     private MergeBranch ParseBranch()
@@ -151,17 +177,26 @@ internal sealed class DmlParser(Grammar grammar)
         int position = _tokens.Expect("when");
         bool isMatched = !_tokens.Accept("not");
         _tokens.Expect("matched");
+        bool lacksSource = !isMatched && _tokens.Accept("by")
+            && (_tokens.Current is { Kind: TokenKind.Identifier, Text: "source" or "target" } ? _tokens.Take() : throw _tokens.Unexpected())
+                .Text == "source";
+        isMatched |= lacksSource;
         Expression? condition = _tokens.Accept("and") ? _grammar.Expressions.Parse() : null;
         _tokens.Expect("then");
+        return new MergeBranch(position, isMatched, condition, ParseAction(isMatched)) { LacksSource = lacksSource };
+    }
+
+    private MergeAction ParseAction(bool hasTarget)
+    {
         int at = _tokens.Position;
         if (_tokens.Accept("do", "nothing"))
-            return new MergeBranch(position, isMatched, condition, new MergeNothing(at));
-        if (!isMatched)
-            return new MergeBranch(position, isMatched, condition, ParseMergeInsert());
+            return new MergeNothing(at);
+        if (!hasTarget)
+            return ParseMergeInsert();
         if (_tokens.Accept("delete"))
-            return new MergeBranch(position, isMatched, condition, new MergeDelete(at));
+            return new MergeDelete(at);
         _tokens.Expect("update", "set");
-        return new MergeBranch(position, isMatched, condition, new MergeUpdate(at, _tokens.List(ParseAssignment)));
+        return new MergeUpdate(at, _tokens.List(ParseAssignment));
     }
 
     private MergeInsert ParseMergeInsert()

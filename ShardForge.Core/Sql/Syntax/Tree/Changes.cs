@@ -1,3 +1,5 @@
+using System.Collections.ObjectModel;
+
 namespace ShardForge.Sql.Syntax.Tree;
 
 /// <summary>INSERT. <paramref name="Source"/> is null for DEFAULT VALUES.</summary>
@@ -69,10 +71,25 @@ internal sealed record Merge(int Position, NamedTable Target, TableSource Source
     : Statement(Position)
 {
     public WithClause? With { get; init; }
+
+    public IReadOnlyList<SelectItem> Returning { get; init; } = [];
+}
+
+/// <summary>A RETURNING list that may refer to the row before and after its change. A name is null unless WITH gives it.</summary>
+internal sealed class ReturningVersions(IList<SelectItem> items, string? oldName, string? newName) : ReadOnlyCollection<SelectItem>(items)
+{
+    public string? OldName => oldName;
+
+    public string? NewName => newName;
 }
 
 /// <summary>A WHEN clause of MERGE. The first clause that applies to a row is executed.</summary>
-internal sealed record MergeBranch(int Position, bool IsMatched, Expression? Condition, MergeAction Action) : SyntaxNode(Position);
+/// <remarks><paramref name="IsMatched"/> is set for the clauses that have a target row.</remarks>
+internal sealed record MergeBranch(int Position, bool IsMatched, Expression? Condition, MergeAction Action) : SyntaxNode(Position)
+{
+    /// <summary>Whether this is WHEN NOT MATCHED BY SOURCE.</summary>
+    public bool LacksSource { get; init; }
+}
 
 internal abstract record MergeAction(int Position) : SyntaxNode(Position);
 

@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
@@ -24,14 +25,42 @@ internal static class RegressionFunctions
             ("regr_slope", static sums => sums.Xx == 0 ? null : sums.Xy / sums.Xx),
             ("regr_intercept", static sums => sums.Xx == 0 ? null : (sums.Y - (sums.X * sums.Xy / sums.Xx)) / sums.Count),
         ];
+        FunctionCatalog steps = catalog.Since(FeatureLevels.FloatAccumulators);
+        steps.Add("float8_regr_accum(float8[], float8, float8) float8[]",
+            static (arguments, context) => ToState(Add(FromState(arguments[0]), arguments[1..], context)));
+        steps.Add("float8_regr_combine(float8[], float8[]) float8[]",
+            static (arguments, _) => ToState(Combine(FromState(arguments[0]), FromState(arguments[1]))));
         foreach ((string name, Func<Moments, double?> finish) in all)
         {
+            steps.Add($"float8_{name}(float8[]) float8", (arguments, _) =>
+                FromState(arguments[0]) is { Count: > 0 } sums && finish(sums) is { } value ? SqlValue.From(value) : SqlValue.Null);
             catalog.AddAggregate($"{name}(float8, float8) float8", _ => () => new Fold<Moments>(default, Add, (sums, _) =>
                 sums.Count > 0 && finish(sums) is { } value ? SqlValue.From(value) : SqlValue.Null));
         }
 
         catalog.AddAggregate("regr_count(float8, float8) int8", static _ => static () => new Fold<Moments>(default, Add,
             static (sums, _) => SqlValue.From((long)sums.Count)));
+    }
+
+    private static Moments FromState(SqlValue state)
+    {
+        double[] parts = StatisticFunctions.ReadState(state, 6);
+        return new Moments(Count: parts[0], X: parts[1], Y: parts[3], Xx: parts[2], Yy: parts[4], Xy: parts[5]);
+    }
+
+    private static SqlValue ToState(Moments sums) => StatisticFunctions.WriteState(sums.Count, sums.X, sums.Xx, sums.Y, sums.Yy, sums.Xy);
+
+    private static Moments Combine(Moments first, Moments second)
+    {
+        if (first.Count == 0 || second.Count == 0)
+            return first.Count == 0 ? second : first;
+        (double count, double weight) = (first.Count + second.Count, first.Count * second.Count);
+        (double x, double y) = ((first.X / first.Count) - (second.X / second.Count), (first.Y / first.Count) - (second.Y / second.Count));
+        return new Moments(count, first.X + second.X, first.Y + second.Y,
+            Join(first.Xx, second.Xx, x, x), Join(first.Yy, second.Yy, y, y), Join(first.Xy, second.Xy, x, y));
+
+        double Join(double one, double other, double left, double right) =>
+            StatisticFunctions.Check(one + other + (weight * left * right / count), one, other);
     }
 
     /// <summary>Adds a point, unless one of its coordinates is NULL.</summary>

@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
 
@@ -42,8 +43,52 @@ internal static class StatisticFunctions
             }
         }
 
+        AddSteps(catalog.Since(FeatureLevels.FloatAccumulators),
+            all.Where(static each => each.Name.Contains('_', StringComparison.Ordinal)));
         RegressionFunctions.AddTo(catalog);
         OrderedSetFunctions.AddTo(catalog);
+    }
+
+    /// <summary>Adds the steps of the float aggregates as functions of an array, from which users build aggregates of their own.</summary>
+    private static void AddSteps(FunctionCatalog catalog, IEnumerable<(string Name, bool IsSample, bool IsRoot)> results)
+    {
+        FunctionBody accumulate = static (arguments, _) => ToState(Add(FromState(arguments[0]), arguments[1].Float));
+        catalog.Add("float4_accum(float8[], float4) float8[]", accumulate);
+        catalog.Add("float8_accum(float8[], float8) float8[]", accumulate);
+        catalog.Add("float8_combine(float8[], float8[]) float8[]",
+            static (arguments, _) => ToState(Combine(FromState(arguments[0]), FromState(arguments[1]))));
+        catalog.Add("float8_avg(float8[]) float8", static (arguments, _) =>
+            FromState(arguments[0]) is { Count: not 0 } moments ? SqlValue.From(moments.Sum / moments.Count) : SqlValue.Null);
+        foreach ((string name, bool isSample, bool isRoot) in results)
+        {
+            catalog.Add($"float8_{name}(float8[]) float8", (arguments, _) => FromState(arguments[0]) is var moments
+                && moments.Count > (isSample ? 1 : 0) ? Finish(moments, isSample, isRoot) : SqlValue.Null);
+        }
+
+        static FloatMoments FromState(SqlValue state)
+        {
+            double[] parts = ReadState(state, 3);
+            return new FloatMoments(parts[0], parts[1], parts[2]);
+        }
+
+        static SqlValue ToState(FloatMoments moments) => WriteState(moments.Count, moments.Sum, moments.Distances);
+    }
+
+    internal static double[] ReadState(SqlValue state, int length) => state.Array is { Lengths.Length: 1, Elements: var parts }
+        && parts.Length == length && !Array.Exists(parts, static each => each.IsNull)
+            ? Array.ConvertAll(parts, static each => each.Float)
+            : throw new SqlException(SqlState.InvalidParameterValue, $"expected {length}-element float8 array");
+
+    internal static SqlValue WriteState(params double[] parts) =>
+        Cell.Array(SqlTypes.Float8, parts.Select(static each => SqlValue.From(each)));
+
+    private static FloatMoments Combine(FloatMoments first, FloatMoments second)
+    {
+        if (first.Count == 0 || second.Count == 0)
+            return first.Count == 0 ? second : first;
+        (double count, double distance) = (first.Count + second.Count, (first.Sum / first.Count) - (second.Sum / second.Count));
+        double distances = first.Distances + second.Distances + (first.Count * second.Count * distance * distance / count);
+        return new FloatMoments(count, first.Sum + second.Sum, Check(distances, first.Distances, second.Distances));
     }
 
     private static SqlValue Finish(Moments moments, long count, bool isSample, bool isRoot)

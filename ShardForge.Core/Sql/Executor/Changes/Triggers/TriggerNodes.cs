@@ -32,6 +32,9 @@ internal sealed class InsteadOfNode(
 
     public override IReadOnlyList<PlanNode> Inputs => [source];
 
+    /// <inheritdoc cref="RowUpdate.OldRow"/>
+    public required SlotCopies OldRow { get; init; }
+
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => OutputsOf(view);
 
     public override string Describe() => $"{operation} on {view.Name}";
@@ -53,6 +56,8 @@ internal sealed class InsteadOfNode(
                     : [.. values.Select((each, i) => each?.Evaluate(shown, run) ?? old![i])];
                 if (await triggers.BeforeRowAsync(old, row, run).ConfigureAwait(false) is not { } result)
                     continue;
+                if (operation == TriggerType.Update)
+                    OldRow.Apply(shown, run);
                 for (int i = 0; i < _slots.Length; i++)
                     shown[_slots[i]] = result[i];
                 yield return [shown];
