@@ -26,7 +26,8 @@ internal sealed class ToolProcess : IAsyncDisposable
             {
                 ["TMPDIR"] = folder,
                 ["ShardForge__OperationTimeout"] = "00:02:00",
-                ["ShardForge__ClusterSecret"] = "only the nodes of this test know it",
+                ["ShardForge__ClusterSecret"] =
+                    arguments.Contains("--listen", StringComparison.Ordinal) ? "only the nodes of this test know it" : null,
             },
         })!;
         Error = _process.StandardError.ReadToEndAsync();
