@@ -3,6 +3,7 @@ using ShardForge.Tests.Docs;
 namespace ShardForge.Tests.Compatibility;
 
 /// <summary>A program that omits a setting must get the same default as in the release.</summary>
+/// <remarks>A default that a release changes leaves the file, and gets an entry in the changelog.</remarks>
 public sealed class DefaultValueTests
 {
     [Test]
