@@ -1,5 +1,6 @@
 using System.Data.Common;
 using System.Diagnostics;
+using System.Transactions;
 using ShardForge.Backup.Restore;
 using ShardForge.Metadata;
 using ShardForge.Sql;
@@ -141,6 +142,8 @@ internal sealed class DatabaseSetup(ShardForgeCluster node, CancellationToken ca
     /// <returns>Whether there is a row.</returns>
     private async Task<bool> QueryAsync(string text, string? name = null)
     {
+        // The host may be started inside a TransactionScope.
+        using TransactionScope apart = new(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
         ShardForgeCommand command = node.Sql.CreateCommand(text);
         await using (command.ConfigureAwait(false))
         {

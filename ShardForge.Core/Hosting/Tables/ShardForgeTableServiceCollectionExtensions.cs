@@ -41,7 +41,7 @@ public static class ShardForgeTableServiceCollectionExtensions
     /// <returns><paramref name="services"/>.</returns>
     /// <exception cref="InvalidOperationException">Another consumer has that name.</exception>
     /// <remarks>
-    /// The transaction is <c>ReadCommitted</c>, and needs no <see cref="ShardForgeConfig.Enlist"/>. It covers keys, and either
+    /// The transaction is <c>ReadCommitted</c>, and ignores <see cref="ShardForgeConfig.Enlist"/>. It covers keys, and either
     /// <see cref="ShardForgeCluster.Sql"/> or one connection of Npgsql or Entity Framework Core.
     /// </remarks>
     /// <example><code>builder.Services.AddShardForgeLeaderTableConsumer&lt;SalesTotals&gt;("Orders", "sales-totals");</code></example>
