@@ -74,6 +74,7 @@ public sealed class PlainCopyTests
             await cluster.RestartAsync(node);
         }
 
+        await Task.WhenAll(Enumerable.Range(0, 3).Select(node => cluster[node].WaitUntilReadyAsync()));
         await Assert.ThatAsync(() => cluster.AddNodeAsync(), Throws.Exception.With.Message.Contains("node.allow-unencrypted"));
         Assert.That((await cluster[0].Admin.GetPurgeAsync()).Nodes, Has.Count.EqualTo(3));
         Assert.That(await cluster[0].Admin.GetSettingHistoryAsync(), Is.Empty);

@@ -128,7 +128,7 @@ public sealed class PurgeTests
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options);
         await cluster[0].RunAsync("create database shop");
-        await using ShardForge.Sql.ShardForgeConnection shop = await cluster[1].Sql.ForDatabase("shop").OpenConnectionAsync();
+        await using ShardForgeConnection shop = await cluster[1].Sql.ForDatabase("shop").OpenConnectionAsync();
         string[] statements =
         [
             "create table users (id int, mail text) partition by range (id); create table low partition of users default",
@@ -143,6 +143,25 @@ public sealed class PurgeTests
         Assert.That((await PurgeAsync(cluster[2])).MaterializedViews, Is.EqualTo(["shop.public.counted"]));
         Assert.That(await shop.RunAsync(Samples), Does.Contain(Kept).And.Not.Contain(Gone));
         Assert.That(StoredBytes.Find(Gone, HomeOf(cluster)), Is.Empty);
+    }
+
+    [Test]
+    public async Task A_purge_names_a_transaction_that_keeps_it_from_rewriting_a_table()
+    {
+        using TempFolder folder = new();
+        await using ShardForgeCluster db = await OpenAsync(Config(folder));
+        await db.RunAsync("create table users (id int, mail text)");
+        await db.RunAsync($"insert into users values (1, '{Gone}')");
+        await db.RunAsync("alter table users drop mail");
+        await using (ShardForgeConnection writer = await db.OpenAsync("begin; insert into users values (2)"))
+        {
+            await db.Admin.StartPurgeAsync();
+            await UntilObstacleAsync(db, "public.users is locked");
+            await writer.RunAsync("commit");
+        }
+
+        await UntilDoneAsync(db, static _ => Task.CompletedTask);
+        Assert.That(StoredBytes.Find(Gone, folder), Is.Empty);
     }
 
     [Test]
