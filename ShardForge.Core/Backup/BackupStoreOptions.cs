@@ -45,6 +45,6 @@ public sealed record BackupStoreOptions
         : Passphrase is not null && Encryption is not null ? "has both Passphrase and Encryption"
         : Passphrase is "" ? "has an empty Passphrase"
         : Passphrase is not null || Encryption is not null ? (Unencrypted ? "has a key, and Unencrypted too" : null)
-        : isNodeEncrypted && !Unencrypted ? "would get the data of this encrypted node as plain text. Give it a Passphrase, or set its "
-            + "Unencrypted to true" : null;
+        : isNodeEncrypted && !Unencrypted ? "would get the data of this encrypted node as plain text. Give it a Passphrase, and after the "
+            + "start run `shardforge backup now`, which an archive needs to continue. Or set its Unencrypted to true" : null;
 }

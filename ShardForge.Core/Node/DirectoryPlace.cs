@@ -14,7 +14,8 @@ namespace ShardForge.Node;
 /// a volume snapshot on the same machine     the path, with links followed
 /// a volume snapshot on another machine      the machine's name, which a container does not count: each deployment gives it a new one
 /// </code>
-/// A directory that has been moved counts as a copy too, because nothing shows that it has left no original behind.
+/// For deletions in cold storage, any other place counts as a copy. Backups must not stop without need, so they go on after a move that
+/// has visibly left no original behind.
 /// </remarks>
 internal static partial class DirectoryPlace
 {
@@ -26,35 +27,69 @@ internal static partial class DirectoryPlace
     public static string Of(IFileSystem files, string path)
     {
         string place = !files.IsPhysical() ? path
-            : $"{(IsInContainer ? "" : Environment.MachineName)}\n{PipeAddress.Resolve(path)}\n{IdentityOf(path)}";
+            : $"{(IsInContainer ? "" : Environment.MachineName)}\n{NameOf(path)}\n{Examine(path).Identity}";
         return XxHash64.HashToUInt64(Encoding.UTF8.GetBytes(place)).ToString("x16", CultureInfo.InvariantCulture);
     }
 
-    /// <summary>Whether two paths lead to one directory, as through a link or a bind mount.</summary>
-    public static bool AreSame(IFileSystem files, string path, string other) => path == other || (files.IsPhysical()
-        && (PipeAddress.Resolve(path) == PipeAddress.Resolve(other) || (IdentityOf(path) is [_, ..] own && own == IdentityOf(other))));
+    /// <summary>Returns the place of a directory on disk as a text for <see cref="HasComeFrom"/>.</summary>
+    public static string Describe(string path) => $"{Environment.MachineName}\n{Examine(path).Identity}\n{PipeAddress.Resolve(path)}";
 
-    // On Linux, .NET gives the time of the last change as the creation time.
-    private static string IdentityOf(string path)
+    /// <summary>Whether a directory on disk is the one that <see cref="Describe"/> has described earlier, or has replaced it.</summary>
+    public static bool HasComeFrom(string path, string earlier)
+    {
+        if (earlier.Split('\n', 3) is not [string machine, string identity, string former])
+            return false;
+
+        // Containers of one name, such as the pods of two namespaces, do not see each other's files. Only the inode tells there.
+        if (IsInContainer && identity != Examine(path).Identity)
+            return false;
+        return AreSame(PhysicalFileSystem.Instance, former, path) ? IsInContainer || machine == Environment.MachineName
+            : machine == Environment.MachineName && IsGone(former);
+    }
+
+    /// <summary>Whether two paths lead to one directory, as through a link or a bind mount.</summary>
+    /// <remarks>A volume snapshot has its original's inodes, on another device.</remarks>
+    public static bool AreSame(IFileSystem files, string path, string other) => path == other || (files.IsPhysical()
+        && (NameOf(path) == NameOf(other) || (Examine(path) is { Identity.Length: > 0 } own && own == Examine(other))));
+
+    private static string NameOf(string path) =>
+        OperatingSystem.IsWindows() ? PipeAddress.Resolve(path).ToUpperInvariant() : PipeAddress.Resolve(path);
+
+    // An empty mount point counts as gone, and a directory that this user may not read does not.
+    private static bool IsGone(string path)
+    {
+        try
+        {
+            return !Directory.EnumerateFileSystemEntries(path).Any();
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            return error is DirectoryNotFoundException;
+        }
+    }
+
+    // On Linux, .NET gives the time of the last change as the creation time. The device's number can change with each mount.
+    private static (string Identity, ulong Device) Examine(string path)
     {
         if (!OperatingSystem.IsLinux())
-            return Directory.GetCreationTimeUtc(path).Ticks.ToString(CultureInfo.InvariantCulture);
+            return (Directory.GetCreationTimeUtc(path).Ticks.ToString(CultureInfo.InvariantCulture), 0);
 
-        // struct statx is the same on all processors: the mask is at byte 0, the inode at 32, and the birth time at 80.
+        // struct statx is the same on all processors: the mask is at byte 0, the inode at 32, the birth time at 80, the device at 136.
         const int WorkingDirectory = -100;
         const uint Inode = 0x100, BirthTime = 0x800;
         Span<ulong> status = stackalloc ulong[32];
         try
         {
             if (GetStatus(WorkingDirectory, path, flags: 0, Inode | BirthTime, status) != 0)
-                return "";
+                return ("", 0);
             bool hasBirthTime = ((uint)status[0] & BirthTime) != 0;
-            return string.Create(CultureInfo.InvariantCulture, $"{status[4]} {(hasBirthTime ? (status[10], (uint)status[11]) : default)}");
+            (ulong, uint) birth = hasBirthTime ? (status[10], (uint)status[11]) : default;
+            return (string.Create(CultureInfo.InvariantCulture, $"{status[4]} {birth}"), status[17]);
         }
         catch (EntryPointNotFoundException)
         {
             // musl has the call from version 1.2.5 on.
-            return "";
+            return ("", 0);
         }
     }
 

@@ -405,7 +405,8 @@ internal sealed class NodeRuntime
             () => BackupSchedule.Of(metadata.Current?.ChangedSettings ?? SettingTable.Empty), DescribeForBackup,
             () => metadata.ClusterTime, _core.Loggers.CreateLogger("ShardForge.Backup"))
         {
-            Directory = _core.Location.Files.IsPhysical() ? ($"{_core.Directory.Identity.InstanceId:N}", _core.Location.Place) : null,
+            Directory = !_core.Location.Files.IsPhysical() ? null : new ScheduleClaim($"{_core.Directory.Identity.InstanceId:N}",
+                DirectoryPlace.Describe(_core.Location.Path), earlier => DirectoryPlace.HasComeFrom(_core.Location.Path, earlier)),
         };
         _core.Live.Changed += Scheduler.Wake;
         SqlPeers peers = new(this);

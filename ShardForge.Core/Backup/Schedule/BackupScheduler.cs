@@ -36,7 +36,7 @@ internal sealed partial class BackupScheduler(
     private volatile ScheduleRecord? _record;
     private volatile FailedBackup? _failure, _pruneFailure;
     private volatile NotDue? _notDue;
-    private volatile ScheduleRecord? _inherited;
+    private volatile bool _wasBarred;
 
     /// <summary>What a round has read that found no backup due, and how far the cluster's clock was ahead of this node's.</summary>
     private sealed record NotDue(BackupSchedule Schedule, ScheduleRecord Record, TimeSpan ClockOffset);
@@ -45,8 +45,8 @@ internal sealed partial class BackupScheduler(
 
     public BackupSchedule Schedule => schedule();
 
-    /// <summary>The data directory's instance id, and the place that tells it from its copies. Null if it cannot be copied.</summary>
-    public (string Instance, string Place)? Directory { get; init; }
+    /// <summary>What tells the node's data directory from its copies. Null if it cannot be copied.</summary>
+    public ScheduleClaim? Directory { get; init; }
 
     private DateTimeOffset Now => client.Context.TimeProvider.GetUtcNow();
 
@@ -80,7 +80,7 @@ internal sealed partial class BackupScheduler(
                 if (current.Store is not null)
                     await ThreadPoolYield.OffLoop();        // the store may be the application's
                 NamedStore? store = FindStore(current);
-                if (store is not null && !await TryClaimAsync(current, record!, stopping).ConfigureAwait(false))
+                if (store is not null && !await TryClaimAsync(current, record!, takesOver: false, stopping).ConfigureAwait(false))
                     store = null;
                 bool archives = store is not null && current.IsArchiving;
                 await _archive.UpdateAsync(store, archives ? record : null, archives ? source().Cluster : "", stopping)
@@ -120,7 +120,7 @@ internal sealed partial class BackupScheduler(
         await using (lease.ConfigureAwait(false))
         {
             ScheduleRecord record = await ReadAsync(current, cancellationToken).ConfigureAwait(false);
-            if (!await TryClaimAsync(current, record, cancellationToken).ConfigureAwait(false) && !isFull)
+            if (!await TryClaimAsync(current, record, takesOver: isFull, cancellationToken).ConfigureAwait(false))
                 throw new InvalidOperationException($"{DescribeCopy(current)} {CopyRemedy} Nothing was done.");
             return await BackUpAsync(current, record, FindStore(current)!, isFull, lease, cancellationToken).ConfigureAwait(false);
         }
@@ -146,7 +146,7 @@ internal sealed partial class BackupScheduler(
 
         if (_record is not { } record || !record.IsOf(current))
             return problems;
-        if (IsCopy(record))
+        if (_wasBarred && record.Displaced is not null)
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.BackupOverdue, nodeId, DescribeCopy(current), CopyRemedy));
         if (current.IsOverdue(record, clusterTime()))
         {
@@ -177,25 +177,24 @@ internal sealed partial class BackupScheduler(
             HealthProblem.Degraded(HealthProblemKinds.ArchiveStopped, node: null, text, remedy);
     }
 
-    private bool IsCopy(ScheduleRecord record) =>
-        Directory is var (instance, place) && record.Places?.GetValueOrDefault(instance) is { } known && known != place;
+    private string DescribeCopy(BackupSchedule current) => "A data directory of this cluster has been copied or moved, so node "
+        + $"{nodeId} neither writes to the chain '{current.Chain}' in '{current.Store}' nor prunes it.";
 
-    private string DescribeCopy(BackupSchedule current) => $"The data directory of node {nodeId} has been copied or moved, so the node "
-        + $"neither writes to the chain '{current.Chain}' in '{current.Store}' nor prunes it.";
-
-    // A copy of a cluster has the original's id and schedule, and would mix its backups into the chain and prune the original's (R268).
-    // It is taken for the original once its cluster has made a backup: by a node that has stayed in place, or on request.
-    private async Task<bool> TryClaimAsync(BackupSchedule current, ScheduleRecord record, CancellationToken cancellationToken)
+    private async Task<bool> TryClaimAsync(BackupSchedule current, ScheduleRecord record, bool takesOver, CancellationToken token)
     {
-        if (Directory is not var (instance, place) || record.Places?.GetValueOrDefault(instance) == place)
-            return true;
-        if (IsCopy(record) && (_inherited ??= record).LastBackup == record.LastBackup)
-            return false;
-        await RecordAsync(current, before => before with
+        if (!ReferenceEquals(Review(record), record))
         {
-            Places = new Dictionary<string, string>(before.Places?.AsEnumerable() ?? [], StringComparer.Ordinal) { [instance] = place },
-        }, cancellationToken).ConfigureAwait(false);
-        return true;
+            record = await ScheduleRecord.ChangeAsync(client, current, Review, token).ConfigureAwait(false) ?? record;
+            _record = record;
+        }
+
+        bool isBarred = record.Displaced is not null && !takesOver;
+        if (isBarred && !_wasBarred)
+            LogBarred(logger, current.Store!, CopyRemedy);
+        _wasBarred = isBarred;
+        return !isBarred;
+
+        ScheduleRecord Review(ScheduleRecord before) => ScheduleClaim.Review(before, Directory, takesOver);
     }
 
     private bool IsPausing(BackupSchedule current) => _failure is { } failure && failure.Schedule == current
@@ -321,4 +320,8 @@ internal sealed partial class BackupScheduler(
     [LoggerMessage(EventId = 9012, Level = LogLevel.Warning,
         Message = "Old backups could not be removed from store {Store}. This is retried after the next backup")]
     private static partial void LogNotPruned(ILogger logger, string store, Exception error);
+
+    [LoggerMessage(EventId = 9013, Level = LogLevel.Warning,
+        Message = "A data directory has been copied or moved, so this node makes no backups to store {Store}. {Remedy}")]
+    private static partial void LogBarred(ILogger logger, string store, string remedy);
 }

@@ -33,6 +33,9 @@ internal sealed record ScheduleRecord(string Store, string Chain, DateTimeOffset
     /// <summary>Where each data directory was when it last served this schedule, by its instance id (R268). 0.6 drops it.</summary>
     public IReadOnlyDictionary<string, string>? Places { get; init; }
 
+    /// <summary>The directories that may be copies, and that no node has vouched for yet, or null if there are none.</summary>
+    public IReadOnlyList<string>? Displaced { get; init; }
+
     /// <summary>Reads the record of the schedule's store and chain, and creates it if there is none.</summary>
     public static async Task<ScheduleRecord> ReadAsync(StoreClient client, BackupSchedule schedule, CancellationToken cancellationToken)
     {
