@@ -69,6 +69,29 @@ public sealed class RestoredRuleTests
         Assert.That(await db.RunAsync("select count(*) from t"), Is.EqualTo("2"));
     }
 
+    [Test]
+    public async Task A_whole_restore_accepts_only_the_role_and_the_empty_database_that_the_backup_has([Values] bool isSame)
+    {
+        MemoryStore store = new();
+        await using ShardForgeCluster source = await OpenAsync("create role app login createdb"),
+            db = await OpenAsync($"create role {(isSame ? "app" : "other")} login createdb");
+        await source.RunAsync("create database shop owner app");
+        await db.RunAsync("create database shop");
+        await using ShardForge.Sql.ShardForgeConnection before = await source.Sql.ForDatabase("shop").OpenConnectionAsync(),
+            after = await db.Sql.ForDatabase("shop").OpenConnectionAsync();
+        await before.RunAsync("create table t (id int primary key); insert into t values (7)");
+        await source.BackupAsync(store, new BackupOptions { Chain = "c", BytesPerSecond = 0 });
+        if (!isSame)
+        {
+            await Assert.ThatAsync(() => db.RestoreAsync(store, new RestoreOptions { Chain = "c" }),
+                Throws.InvalidOperationException.With.Message.Contains("role other").And.Message.Contains("shardforge serve"));
+            return;
+        }
+
+        await db.RestoreAsync(store, new RestoreOptions { Chain = "c" });
+        Assert.That(await after.RunAsync("table t"), Is.EqualTo("7"));
+    }
+
     private static async Task<ShardForgeCluster> OpenAsync(string objects, MemoryStore? backup = null)
     {
         ShardForgeCluster db = await ShardForgeCluster.OpenAsync(

@@ -207,19 +207,26 @@ internal sealed class RestoredCatalog(SqlEngine engine) : IRestoredCatalog
         tables.SelectMany(CatalogRows.Of, static (table, row) => (table.Catalog!.Database, row))
             .Concat(sequences.Select(static sequence => (sequence.Database, CatalogRows.Of(sequence))));
 
+    // A host creates the role and the empty database of its connection string at its start. They may stay if the backup has the same
+    // ones, because open sessions then remain what they are. With other ids, a session could pass to a stranger's role or database.
     private void RequireEmpty(CatalogImage target)
     {
         string? found = FindObject(target)
-            ?? target.Security.Roles.Where(static role => SecurityImage.Empty.Find(role.Name) is null)
+            ?? target.Security.Roles.Where(role => SecurityImage.Empty.Find(role.Name) is null
+                    && _source.Security.Find(role.Oid)?.Name != role.Name)
                 .Select(static role => $"role {role.Name}").FirstOrDefault()
-            ?? target.Databases.All.Where(each => !each.Id.IsBuiltIn || FindObject(engine.Catalogs.Of(target, each.Id)) is not null)
+            ?? target.Databases.All.Where(each => !MayStay(each) || FindObject(engine.Catalogs.Of(target, each.Id)) is not null)
                 .Select(static each => $"database {each.Name}").FirstOrDefault();
         if (found is not null)
         {
             throw new InvalidOperationException(
                 $"The cluster is not empty: it has the {found}. Drop its objects, restore single tables or a range of keys, "
-                + "or restore into another cluster. No table was restored.");
+                + "or restore into another cluster. If your application creates objects at its start, such as the database and the role "
+                + "of its connection string, start the empty cluster with `shardforge serve` instead. No table was restored.");
         }
+
+        bool MayStay(DatabaseEntry database) => database.Id.IsBuiltIn
+            || (_source.Databases.Find(database.Id) is { } saved && saved.Name == database.Name && saved.LockSlot == database.LockSlot);
 
         static string? FindObject(CatalogImage catalog) => NamedObject.AllOf(catalog)
             .LastOrDefault(static item => item is not { Schema: null, Name: CatalogImage.PublicSchema })?.ToString();
