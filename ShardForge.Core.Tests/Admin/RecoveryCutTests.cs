@@ -72,6 +72,8 @@ internal sealed class RecoveryCutTests
     [TestCase("outcome@50 staged@50 | staged@50 version@50 | staged@50 version@50 later@60", true, "60 new,new,later UUU")]
     [TestCase("outcome@50 staged@50 | open@15 write@20 | prepared@40 write@70", true, "20 old,old,old UBU")]
     [TestCase("outcome@50 version@50 | version@50 | write@20", true, "20 old,old,old UUB")]
+    [TestCase("outcome-of-two@50 version@50 | version@50 | write@20", true, "50 new,new,old UUU")]
+    [TestCase("outcome-of-two@50 version@50 | write@20 | write@20", true, "20 old,old,old UBU")]
     [TestCase("prepared@40 complete@1 | prepared@40 write@70 | prepared@40", true, "70 old,old,old CUU")]
     [TestCase("outcome@50 staged@50 | prepared@40 write@45 | staged@50", false, "45 old,old,old UUU")]
     public async Task Staged_writes_come_back_once_if_they_committed_and_every_shard_was_prepared(
@@ -170,7 +172,13 @@ internal sealed class RecoveryCutTests
                 await PutRecordAsync(replica, key, word is "mark" ? OperationRecordKind.Mark : OperationRecordKind.Decision, 0, []);
                 break;
             case "outcome":
-                await PutVersionAsync(replica, StagingRequests.OutcomeKeyOf(s_id), at, "\u0001", s_id);
+                await PutVersionAsync(replica, StagingRequests.OutcomeKeyOf(s_id, reach: null), at, "\u0001", s_id);
+                break;
+            case "outcome-of-two":
+                // The reach ends with the second shard, and the outcome key is in slot 1.
+                StagedReach reach = new(new SlotRange(0, 0x7F7F), new Slot(1));
+                await PutVersionAsync(replica, StagingRequests.OutcomeKeyOf(s_id, reach), at,
+                    System.Text.Encoding.ASCII.GetString(StagingRequests.CommittedOutcome(reach)), s_id);
                 break;
             case "lock" or "explicit" or "expiring" or "delete":
                 await replica.Engine.PutAsync(name.AsMemory(0, MvccKey.WriteLock(name, key)), new LockRecord

@@ -40,7 +40,7 @@ internal sealed class StagingStepTests
     {
         await using ScriptedShard shard = await ScriptedShard.OpenAsync();
         await SendAsync(shard, Stage(s_open, "a"));
-        Assert.That(shard[1].ReviewStaged(), Is.EqualTo(new[] { s_open.Id }));
+        Assert.That(shard[1].ReviewStaged().Select(static each => each.Id), Is.EqualTo(new[] { s_open.Id }));
         Assert.That(shard[2].ReviewStaged(), Is.Empty);
         await CommitAsync(shard, s_open);
         await UntilGoneAsync(shard);

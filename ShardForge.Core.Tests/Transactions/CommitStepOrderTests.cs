@@ -174,11 +174,11 @@ internal sealed class CommitStepOrderTests
         HeldStep telling = world.Hold(static call => call is { Shard.Value: 2, Request: WriteRequest { Step: WriteStep.Stage } });
         world.Answer = call => call.Request switch
         {
-            GetRequest => Status(ShardStatus.Ok, 40) with { Value = commits ? StagingRequests.CommittedOutcome : [0] },
+            GetRequest => Status(ShardStatus.Ok, 40) with { Value = commits ? StagingRequests.CommittedOutcome(reach: null) : [0] },
             WriteRequest { Step: WriteStep.Stage } when call.Shard.Value == 2 && !hears => Refusal,
             _ => null,
         };
-        Task decision = world.Context.Staging.DecideAsync(new OperationId(9, 9));
+        Task decision = world.Context.Staging.DecideAsync(new OperationId(9, 9), reach: null);
         await AssertWaitsAsync(decision);
         Assert.That(world.Calls, Has.Count.EqualTo(1));
         deciding.Open();
@@ -207,7 +207,7 @@ internal sealed class CommitStepOrderTests
         await world.DrainAsync();
         Assert.That(
             Records(world).Select(static each => each.Phase),
-            Is.EqualTo([StagedPhase.Open, StagedPhase.Open, StagedPhase.Ended, StagedPhase.Ended]));
+            Is.EqualTo([StagedPhase.Open, StagedPhase.Open, StagedPhase.Ended]));
         Assert.That(world.Context.Staging.Open, Is.Empty);
     }
 

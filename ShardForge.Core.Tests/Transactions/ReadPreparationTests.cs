@@ -116,9 +116,9 @@ internal sealed class ReadPreparationTests
         ClientTransaction transaction = await BeginStagedAsync(world);
         transaction.MoveTo(new(150));
         await AssertFailsWithValidationAsync(world, transaction);
-        Assert.That(world.Sent<ValidateRequest>().Single().ReadKeys[0].ToArray(), Is.EqualTo(StagingRequests.OutcomeKeyOf(transaction.Id)));
+        Assert.That(world.Sent<ValidateRequest>().Single().ReadKeys[0].ToArray(), Is.EqualTo(transaction.Staging.OutcomeKey));
         Assert.That(world.Sent(WriteStep.Commit).Select(static each => each.Writes[0].Value?.ToArray()),
-            Has.None.EqualTo(StagingRequests.CommittedOutcome));
+            Has.None.EqualTo(StagingRequests.CommittedOutcome(transaction.Staging.Reach)));
     }
 
     [TestCase((int)ShardStatus.Ok, true)]

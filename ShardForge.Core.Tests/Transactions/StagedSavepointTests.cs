@@ -122,15 +122,16 @@ internal sealed class StagedSavepointTests
     }
 
     [Test]
-    public async Task R90_A_staged_commit_prepares_every_shard_and_looks_for_an_abort_since_its_first_snapshot([Values] bool isAborted)
+    public async Task R90_A_staged_commit_prepares_its_shards_and_looks_for_an_abort_since_its_first_snapshot([Values] bool isAborted)
     {
         await using StubShards world = new();
         ClientTransaction transaction = world.Begin();
         transaction.AllowStaging();
+        transaction.PutOwned(Row(0x9000), [1]);
         transaction.PutOwned(Row(1), [1]);
         await transaction.Staging.StageAsync(mayOverlap: false, default);
         transaction.MoveTo(await world.NextAsync(default));
-        byte[] outcome = StagingRequests.OutcomeKeyOf(transaction.Id);
+        byte[] outcome = transaction.Staging.OutcomeKey;
         world.Answer = call => isAborted && call.Request is ValidateRequest { Start.Value: 100, Commit.Value: 101, ReadKeys: [var key] }
             && key.Span.SequenceEqual(outcome) ? Status(ShardStatus.Conflict) : null;
         await Assert.ThatAsync(() => transaction.CommitAsync(default).AsTask(),

@@ -86,6 +86,15 @@ internal static class FeatureLevels
     /// <summary>A stored mark: no host of a cluster that was formed at this level has replaced the database of its string.</summary>
     public const int KeptConnectionStrings = Release07;
 
+    /// <summary>Records and outcome keys of large transactions that name the slots which they have reached (R123).</summary>
+    public const int StagedReach = Release07;
+
+    /// <summary>An epoch of a table that is written only in the table's home (R47).</summary>
+    public const int HomeEpochs = Release07;
+
+    /// <summary>Five replicas of the catalog's shard, of which a planner of version 0.6 would remove two (R272).</summary>
+    public const int CatalogReplicas = Release07;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release07;
 

@@ -25,13 +25,13 @@ internal enum StagedPhase : byte
 /// <remarks><code>
 /// key    | 10 | 06 | transaction id 16 | zeros 8 |                                                    little-endian
 /// value  | version 1 | phase 1 | may begin 1 | id 16 | age 8 | round 8 | commit 8 | count 4 | (after 8 | last 8)... |
-///        | (length varint | first key | length varint | end key)... |
+///        | reach 6, from version 2 on | (length varint | first key | length varint | end key)... |
 /// </code>
-/// The record is among the replica's local keys, so both halves of a split inherit it. Versions of the format: 1 (this one).
+/// The record is among the replica's local keys, so both halves of a split inherit it. Version 2 needs feature level 8.
 /// </remarks>
 internal sealed record StagedTransaction
 {
-    private const byte Version = 1, LocalNumber = 6;
+    private const byte Version = 1, VersionWithReach = 2, LocalNumber = 6;
     private const int FixedBytes = 3 + OperationId.Bytes + 24 + 4;
 
     private static readonly byte[] s_noPrimary = NamespaceKey.Create(KeyNamespace.System, "staged\0"u8, default);
@@ -59,6 +59,9 @@ internal sealed record StagedTransaction
 
     /// <summary>The ascending, disjoint ranges (After, Last] of sequence numbers that savepoints have rolled back (R86).</summary>
     public IReadOnlyList<(ulong After, ulong Last)> RolledBack { get; init; } = [];
+
+    /// <summary>The reach as of this round, or null if the transaction ends in all shards, as those below feature level 8 do.</summary>
+    public StagedReach? Reach { get; init; }
 
     /// <summary>Whether a read at this timestamp may have to see the writes.</summary>
     public bool Affects(Timestamp readAt) => Phase is StagedPhase.Prepared or StagedPhase.Committed && Commit <= readAt;
@@ -114,14 +117,17 @@ internal sealed record StagedTransaction
 
     public byte[] Encode()
     {
-        byte[] bytes = new byte[FixedBytes + (16 * RolledBack.Count)
+        byte[] reach = Reach?.Encode() ?? [];
+        byte[] bytes = new byte[FixedBytes + (16 * RolledBack.Count) + reach.Length
             + Ranges.Sum(static range => SizedBytes.Length(range.Start.Span) + SizedBytes.Length(range.End.Span))];
-        (bytes[0], bytes[1], bytes[2]) = (Version, (byte)Phase, MayBegin ? (byte)1 : (byte)0);
+        (bytes[0], bytes[1], bytes[2]) = (Reach is null ? Version : VersionWithReach, (byte)Phase, MayBegin ? (byte)1 : (byte)0);
         Span<byte> rest = WriteNumbers(bytes.AsSpan(3), Id.High, Id.Low, Age.Value, (ulong)Round, Commit.Value);
         BinaryPrimitives.WriteInt32LittleEndian(rest, RolledBack.Count);
         rest = rest[4..];
         foreach ((ulong after, ulong last) in RolledBack)
             rest = WriteNumbers(rest, after, last);
+        reach.CopyTo(rest);
+        rest = rest[reach.Length..];
         foreach (KeyRange range in Ranges)
         {
             SizedBytes.Write(ref rest, range.Start.Span);
@@ -133,16 +139,21 @@ internal sealed record StagedTransaction
     /// <exception cref="InvalidDataException">The bytes are not a valid record.</exception>
     public static StagedTransaction Decode(ReadOnlySpan<byte> bytes)
     {
-        if (bytes.Length < FixedBytes || bytes[0] != Version || bytes[1] > (byte)StagedPhase.Discarded
-            || BinaryPrimitives.ReadUInt32LittleEndian(bytes[(FixedBytes - 4)..]) > (bytes.Length - FixedBytes) / 16)
+        int reachBytes = bytes is [VersionWithReach, ..] ? StagedReach.Bytes : 0;
+        if (bytes.Length < FixedBytes + reachBytes || bytes[0] is not (Version or VersionWithReach)
+            || bytes[1] > (byte)StagedPhase.Discarded
+            || BinaryPrimitives.ReadUInt32LittleEndian(bytes[(FixedBytes - 4)..]) > (bytes.Length - FixedBytes - reachBytes) / 16)
         {
-            throw new InvalidDataException($"Invalid record of staged writes ({bytes.Length} bytes); this build reads version {Version}.");
+            throw new InvalidDataException(
+                $"Invalid record of staged writes ({bytes.Length} bytes); this build reads versions {Version} and {VersionWithReach}.");
         }
 
         (ulong, ulong)[] rolledBack = new (ulong, ulong)[BinaryPrimitives.ReadInt32LittleEndian(bytes[(FixedBytes - 4)..])];
         ReadOnlySpan<byte> rest = bytes[FixedBytes..];
         for (int i = 0; i < rolledBack.Length; i++, rest = rest[16..])
             rolledBack[i] = (BinaryPrimitives.ReadUInt64LittleEndian(rest), BinaryPrimitives.ReadUInt64LittleEndian(rest[8..]));
+        StagedReach? reach = reachBytes > 0 ? StagedReach.Read(rest) : null;
+        rest = rest[reachBytes..];
         List<KeyRange> ranges = [];
         while (!rest.IsEmpty)
             ranges.Add(KeyRange.Between(SizedBytes.Take(ref rest).ToArray(), SizedBytes.Take(ref rest).ToArray()));
@@ -156,6 +167,7 @@ internal sealed record StagedTransaction
             Commit = new(BinaryPrimitives.ReadUInt64LittleEndian(bytes[35..])),
             RolledBack = rolledBack,
             Ranges = ranges,
+            Reach = reach,
         };
     }
 

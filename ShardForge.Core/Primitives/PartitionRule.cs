@@ -151,6 +151,9 @@ internal readonly record struct Slot(ushort Value) : IComparable<Slot>
 {
     public const int Count = 65_536;
 
+    /// <summary>The slot of the SQL catalog and of the other system rows, whose shard every database needs.</summary>
+    public static Slot OfCatalog { get; } = OfPartitionKey([]);
+
     public static Slot OfPartitionKey(ReadOnlySpan<byte> partitionKey) => new((ushort)(XxHash3.HashToUInt64(partitionKey) >> 48));
 
     public int CompareTo(Slot other) => Value.CompareTo(other.Value);

@@ -511,17 +511,16 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public IReadOnlyList<HeldLock> LocksSeenBefore(long moment) => _locks.SeenBefore(moment);
 
     /// <summary>If this replica leads, resumes publishing and returns the undecided transactions that have staged writes here.</summary>
-    public OperationId[] ReviewStaged()
+    public StagedTransaction[] ReviewStaged()
     {
         if (_locks.Staged.IsEmpty || !IsServing)
             return [];
 
         Publisher.Start();
-        OperationId[] undecided = [.. _locks.Staged.All.ToArray().Where(static each => each.Phase < StagedPhase.Committed)
-            .Select(static each => each.Id)];
+        StagedTransaction[] undecided = [.. _locks.Staged.All.ToArray().Where(static each => each.Phase < StagedPhase.Committed)];
 
         // The locks that stand for staged writes last as long as their record does.
-        Array.ForEach(undecided, id => _core.Leader?.RowLocks?.Hear(id));
+        Array.ForEach(undecided, each => _core.Leader?.RowLocks?.Hear(each.Id));
         return undecided;
     }
 

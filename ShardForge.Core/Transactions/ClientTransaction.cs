@@ -23,7 +23,7 @@ namespace ShardForge.Transactions;
 /// </remarks>
 internal sealed class ClientTransaction
 {
-    /// <summary>Every range of this many slots contains a copy of a <see cref="ShardFence"/>.</summary>
+    /// <summary>The distance between the slots of the copies of a <see cref="ShardFence"/>.</summary>
     public const int FenceSlots = 256;
 
     private readonly TransactionContext _context;
@@ -42,6 +42,7 @@ internal sealed class ClientTransaction
     private volatile bool _isWaitingForMemory;
     private int _isCommitting;
     private Task? _settling;
+    private ShardWatch? _watch;
 
     /// <param name="context">The node's transaction context.</param>
     /// <param name="options">The options, already validated.</param>
@@ -535,6 +536,21 @@ internal sealed class ClientTransaction
             : scan.RunAsync(range, options, cancellationToken);
     }
 
+    /// <summary>Waits for the shards that the commit needs, and from then on waits only briefly for one that is lost (R271).</summary>
+    /// <param name="others">The slots that the commit will need besides those that the transaction has written and read so far.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    public async ValueTask WatchShardsAsync(IEnumerable<SlotRange> others, CancellationToken cancellationToken)
+    {
+        PartitionRule rule = _context.Router.Maps.Current!.PartitionRule;
+        IEnumerable<SlotRange> needed = _writes.Keys.Concat(_reads.Keys).Concat(Rows.Unwritten.Select(static read => read.Key))
+            .Select(key => SlotRange.Of(rule.SlotOf(key))).Concat(_reads.Ranges.Select(range => range.SlotsBy(rule))).Concat(others);
+        if (_staging is { HasSent: true })
+            needed = needed.Append(_staging.Reach?.Slots ?? SlotRange.All);
+        using Deadline deadline = StartDeadline(cancellationToken);
+        if (_watch is null && await ShardWatch.StartAsync(_context, needed, deadline).ConfigureAwait(false) is { } watch)
+            (_watch, OnEnd) = (watch, OnEnd + watch.End);
+    }
+
     /// <summary>Commits all writes atomically and ends the transaction.</summary>
     public async ValueTask CommitAsync(CancellationToken cancellationToken)
     {
@@ -660,14 +676,14 @@ internal sealed class ClientTransaction
         if (_rows is not null)
             lockedAt = AddRowMoments(writes, lockedAt);
 
-        // If there are other reads to validate, or a shard may be too narrow to hold a copy of the fence, validate one copy as a normal
-        // read at the commit timestamp instead.
+        // If there are other reads to validate, or a written shard may hold no copy of the fence, validate one copy as a normal read at
+        // the commit timestamp instead.
         List<ReadOnlyMemory<byte>> readKeys = _reads.ToCheck(_writes);
         ((byte[] Key, Timestamp Moment)[] earlier, ShardFence? fence) = (Conditions.EarlierReads, Conditions.Fence);
         if (earlier.Length > 0)
             readKeys.InsertRange(0, Array.ConvertAll(earlier, static read => (ReadOnlyMemory<byte>)read.Key));
         if (fence is not null && _context.Router.Maps.Current is { } map
-            && (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots))
+            && (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots || !HasCopyBesideEach(fence, writes, map)))
         {
             readKeys.AddRange(fence(map.Find(writes[0].Key.Span).Slots) ?? fence(SlotRange.All)!);
             fence = null;
@@ -680,6 +696,7 @@ internal sealed class ClientTransaction
             Start = _start,
             Known = _known,
             IsPatient = _options.IsPatient,
+            ShardLost = _watch?.Lost ?? default,
             RollbackWaitsMax = RollbackWaitsMax,
             MayUseReserve = Conditions.MayUseReserve || _options.MayUseReserve,
             Writes = writes,
@@ -691,6 +708,22 @@ internal sealed class ClientTransaction
             ReadSince = earlier.Length == 0 ? [] : Array.ConvertAll(earlier, read => Timestamp.Later(read.Moment, RefreshedTo)),
             ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a copy: a scan that ends later narrows its range
         };
+    }
+
+    // A shard without a copy could choose a timestamp above a later change of the fence, and the commit would take that timestamp (R47).
+    private static bool HasCopyBesideEach(ShardFence fence, KeyWrite[] writes, ShardMap map)
+    {
+        Span<bool> isChecked = map.Shards.Count <= FenceSlots ? stackalloc bool[FenceSlots] : new bool[map.Shards.Count];
+        isChecked.Clear();
+        foreach (KeyWrite write in writes)
+        {
+            int shard = map.IndexOf(write.Key.Span);
+            if (!isChecked[shard] && fence(map.Shards[shard].Slots) is null)
+                return false;
+            isChecked[shard] = true;
+        }
+
+        return true;
     }
 
     // Gives each table key the timestamp from which it is validated (R62). A key without its own, such as an entry of a non-unique index,
@@ -825,5 +858,9 @@ internal sealed class ClientTransaction
         error is ShardUnavailableException or OverloadedException && _context.TimeLeft(_options, _begun) == TimeSpan.Zero;
 
     /// <summary>Starts the deadline of one step, bounded by the transaction's remaining time.</summary>
-    internal Deadline StartDeadline(CancellationToken cancellationToken) => _context.StartDeadline(_options, _begun, cancellationToken);
+    internal Deadline StartDeadline(CancellationToken cancellationToken)
+    {
+        Deadline deadline = _context.StartDeadline(_options, _begun, cancellationToken);
+        return _watch is null ? deadline : deadline.EndingWith(_watch.Lost);
+    }
 }

@@ -33,7 +33,7 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
     private static readonly TransactionOptions s_brief = new() { Timeout = TimeSpan.FromSeconds(5), FailsOnFullDisk = true };
 
     // A DDL statement's event is in the same shard as the catalog, so it adds no shard to the commit.
-    private static readonly Slot s_slot = Slot.OfPartitionKey([]);
+    private static readonly Slot s_slot = Slot.OfCatalog;
     private static readonly PlacedRange s_range = Place(NamespaceKey.Prefix(KeyNamespace.System, Prefix)),
         s_ordinary = Place(NamespaceKey.Between(KeyNamespace.System, Prefix, [.. Prefix, AccessMark])),
         s_accessChanges = Place(NamespaceKey.Prefix(KeyNamespace.System, [.. Prefix, AccessMark]));

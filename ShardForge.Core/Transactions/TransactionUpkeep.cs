@@ -4,7 +4,6 @@ using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.Locks;
 using ShardForge.Replication.Protocol;
-using ShardForge.Replication.Staging;
 using ShardForge.Transactions.History;
 using ShardForge.Transactions.Locks;
 using ShardForge.Transactions.Reads;
@@ -76,8 +75,8 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
             locks.SendHeartbeats(s_round);
         context.RowLocks.SendHeartbeats(s_round);
         Lease?.Keep();
-        foreach ((OperationId id, _) in context.Staging.Open.Where(static each => !each.Value.IsOverdue))
-            context.Background.Track(SendHeartbeatAsync(id, StagingRequests.OutcomeKeyOf(id)));
+        foreach ((OperationId id, ClientTransaction open) in context.Staging.Open.Where(static each => !each.Value.IsOverdue))
+            context.Background.Track(SendHeartbeatAsync(id, open.Staging.OutcomeKey));
         return Task.CompletedTask;
     }
 

@@ -20,7 +20,9 @@ internal sealed class RecoveryCut
     private const long SilenceMillisecondsMax = 20_000;
 
     private readonly SurvivingShards _shards;
-    private readonly HashSet<OperationId> _staged = [];
+
+    // The slots in which each transaction with staged writes was prepared, or null if only records of earlier rounds have survived.
+    private readonly Dictionary<OperationId, SlotRange?> _staged = [];
     private readonly Dictionary<OperationId, TracedTransaction> _transactions = [];
 
     public RecoveryCut(SurvivingShards shards, LoggedWrites logged, bool assumeIdle, CancellationToken cancellationToken)
@@ -118,11 +120,12 @@ internal sealed class RecoveryCut
     // A transaction with staged writes is decided like any other that writes its outcome key (R88).
     private void ReadStaged(SurvivingShard shard, Timestamp closed)
     {
-        foreach (OperationId id in StagedRecovery.FindCommitted(shard.Engine, closed))
-            TraceStaged(id);
+        foreach ((OperationId id, StagedReach? reach) in StagedRecovery.FindCommitted(shard.Engine, closed))
+            TraceStaged(id, reach, isFinal: true);
         foreach (StagedTransaction record in StagedTransactions.Read(shard.Engine))
         {
-            TracedTransaction transaction = TraceStaged(record.Id);
+            TracedTransaction transaction = TraceStaged(
+                record.Id, record.Reach, isFinal: record.Phase is StagedPhase.Prepared or StagedPhase.Committed);
             if (record.Phase == StagedPhase.Committed)
                 (transaction.Commit, shard.NewestWrite) = (record.Commit, Timestamp.Later(shard.NewestWrite, record.Commit));
             else if (transaction.HighestLock.IsZero)
@@ -130,21 +133,23 @@ internal sealed class RecoveryCut
         }
     }
 
-    private TracedTransaction TraceStaged(OperationId id)
+    private TracedTransaction TraceStaged(OperationId id, StagedReach? reach, bool isFinal)
     {
-        _staged.Add(id);
-        return Trace(id, StagingRequests.OutcomeKeyOf(id));
+        _staged[id] = isFinal ? reach?.Slots : _staged.GetValueOrDefault(id);
+        return Trace(id, StagingRequests.OutcomeKeyOf(id, reach));
     }
 
-    // Every shard was prepared before the commit timestamp was issued (R87). A replica that shows neither that nor a later write is behind.
+    // Every shard of the reach was prepared before the commit timestamp was issued (R87). A replica that shows neither that nor a later
+    // write is behind.
     private void RequireStaged()
     {
         foreach (SurvivingShard shard in _shards.All.Where(static shard => !shard.IsComplete))
         {
             List<StagedTransaction> records = StagedTransactions.Read(shard.Engine);
-            foreach (OperationId id in _staged.Where(id => !records.Exists(record => record.Id == id && record.Phase != StagedPhase.Open)))
+            foreach ((OperationId id, SlotRange? reach) in _staged)
             {
-                if (_transactions[id].Commit <= shard.Reached)
+                if (_transactions[id].Commit <= shard.Reached || reach?.Overlaps(shard.Replica.AppliedShape.Slots) == false
+                    || records.Exists(record => record.Id == id && record.Phase != StagedPhase.Open))
                     continue;
                 shard.IsBehind = true;
                 Lower(_transactions[id].Commit.Previous);

@@ -8,16 +8,16 @@ namespace ShardForge.Admin.Recovery;
 internal sealed class StagedRecovery(IStorageEngine engine, StagedTransaction[] committed)
 {
     /// <summary>Returns the transactions whose outcome keys show in a replica that they committed after a timestamp.</summary>
-    public static IEnumerable<OperationId> FindCommitted(IStorageEngine engine, Timestamp after)
+    public static IEnumerable<(OperationId Id, StagedReach? Reach)> FindCommitted(IStorageEngine engine, Timestamp after)
     {
         using IStorageIterator versions = engine.Scan(MvccKey.VersionRange(StagingRequests.OutcomeKeys));
         while (versions.MoveNext())
         {
             VersionHeader header = VersionHeader.Read(versions.Value, out int headerBytes);
-            if (versions.Value[headerBytes..].SequenceEqual(StagingRequests.CommittedOutcome)
+            if (StagingRequests.IsCommitted(versions.Value[headerBytes..], out StagedReach? reach)
                 && MvccKey.ReadSuffix(versions.Key[^MvccKey.SuffixBytes..]) > after)
             {
-                yield return header.Operation;
+                yield return (header.Operation, reach);
             }
         }
     }

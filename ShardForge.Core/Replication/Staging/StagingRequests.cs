@@ -21,11 +21,20 @@ internal static class StagingRequests
         new(KeyOf("anchor/"u8, record.Id, new Slot(shard.First)), record.Encode());
 
     /// <summary>Returns the key whose version decides a transaction (R88).</summary>
-    public static byte[] OutcomeKeyOf(OperationId transaction) =>
-        KeyOf("outcome/"u8, transaction, new Slot(unchecked((ushort)((transaction.High + transaction.Low) * 40_503))));
+    public static byte[] OutcomeKeyOf(OperationId transaction, StagedReach? reach) =>
+        KeyOf("outcome/"u8, transaction, reach?.Outcome ?? HashOf(transaction));
 
-    /// <summary>The value of the outcome key of a committed transaction.</summary>
-    public static byte[] CommittedOutcome { get; } = [1];
+    public static Slot HashOf(OperationId transaction) => new(unchecked((ushort)((transaction.High + transaction.Low) * 40_503)));
+
+    /// <summary>Returns the value of the outcome key of a committed transaction, which ends with its final reach.</summary>
+    public static byte[] CommittedOutcome(StagedReach? reach) => [1, .. reach?.Encode() ?? []];
+
+    /// <summary>Whether the value of an outcome key says that its transaction has committed.</summary>
+    public static bool IsCommitted(ReadOnlySpan<byte> outcome, out StagedReach? reach)
+    {
+        reach = outcome.Length > StagedReach.Bytes ? StagedReach.Read(outcome[1..]) : null;
+        return outcome is [1, ..];
+    }
 
     /// <summary>The range of all outcome keys.</summary>
     public static KeyRange OutcomeKeys { get; } = NamespaceKey.Prefix(KeyNamespace.System, "outcome/"u8);

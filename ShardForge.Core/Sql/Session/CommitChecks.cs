@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -109,8 +110,19 @@ internal readonly struct CommitChecks(TransactionStore store)
         if (store.Schema is TransactionDdl schema)
             await schema.PublishAsync(cancellationToken).ConfigureAwait(false);
         List<(Table Table, Timestamp Since)> exclusive = store.Tables!.FindExclusive();
+        bool staysAtHome = store.Client.Context.Features.IsAgreed(FeatureLevels.HomeEpochs);
         if (store.HasChangedCatalog || exclusive.Count > 0)
+        {
+            SlotRange[] validated =
+            [
+                .. exclusive.SelectMany(each => new[] { each.Table.Home, SlotsOfEpoch(each.Table) }),
+                .. store.UnchangedRanges.Select(static each => each.Range.Slots ?? SlotRange.All),
+                .. store.Tables.Fences.Select(static each => TableEpoch.SlotsOf(each.Storage.Table)),
+            ];
+            await Transaction.WatchShardsAsync(validated, cancellationToken).ConfigureAwait(false);
             await CatalogMerge.LockVersionAsync(store, cancellationToken).ConfigureAwait(false);
+        }
+
         foreach (byte[] prefix in store.DroppedKeys)
             store.Write(DroppedRangeSweeper.NoteOf(prefix), prefix);
 
@@ -120,7 +132,7 @@ internal readonly struct CommitChecks(TransactionStore store)
         {
             Guid? epoch = catalog.FindTable(table.Id) is { } kept && kept.StorageId == table.StorageId ? kept.Epoch : null;
             Timestamp moment = store.Tables.TakeFence(table) ?? store.CatalogAt;
-            for (int part = 0; part < TableEpoch.PartCount; part++)
+            foreach (int part in TableEpoch.PartsIn(SlotsOfEpoch(table)))
             {
                 byte[] key = TableEpoch.KeyOf(table.StorageId, part);
                 Transaction.Rows.ValidateFrom(key, moment, evenUnwritten: false);
@@ -140,5 +152,8 @@ internal readonly struct CommitChecks(TransactionStore store)
 
         if (store.HasChangedCatalog)
             await store.Uncommitted!.PublishAsync(store.Session.Engine.Catalogs.Versions, cancellationToken).ConfigureAwait(false);
+
+        // A writer of version 0.6 validates a part in any shard that it writes.
+        SlotRange SlotsOfEpoch(Table table) => staysAtHome ? TableEpoch.SlotsOf(table) : SlotRange.All;
     }
 }

@@ -1,4 +1,3 @@
-using ShardForge.Replication.Staging;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Transactions;
@@ -97,7 +96,7 @@ internal sealed class TransactionRefresh(SqlSession session) : ISnapshotOwner
         if (store.FullId?.Row is { } id)
             keys.Add((id.Key, id.AssignedAt));
         if (Context.Staging.Open.ContainsKey(transaction.Id))
-            keys.Add((StagingRequests.OutcomeKeyOf(transaction.Id), transaction.First));
+            keys.Add((transaction.Staging.OutcomeKey, transaction.First));
         (PlacedRange, Timestamp)[] ranges =
             [.. store.UnchangedRanges, .. tables.FindExclusive().Select(static each => (RowSnapshot.RowsOf(each.Table), each.Since))];
         _isRefreshing = true;

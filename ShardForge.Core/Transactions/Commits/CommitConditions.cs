@@ -3,7 +3,7 @@ namespace ShardForge.Transactions.Commits;
 /// <summary>What the commit of a SQL transaction depends on, besides its own writes and reads, and how it may run.</summary>
 internal readonly record struct CommitConditions
 {
-    /// <summary>Keys that must not change between the snapshot and the commit, with a copy in each shard (R47).</summary>
+    /// <summary>Keys that must not change between the snapshot and the commit, with copies in several shards (R47).</summary>
     public ShardFence? Fence { get; init; }
 
     /// <summary>Keys that the commit validates from timestamps before the snapshot (R62).</summary>

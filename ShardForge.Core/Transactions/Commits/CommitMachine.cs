@@ -39,7 +39,7 @@ internal enum CommitPhase
 /// was written (R21).</para>
 /// <para>Committed and Aborted are final. Not thread-safe; the owner synchronizes access.</para>
 /// </remarks>
-/// <param name="hasReads">Whether the transaction commits only after its reads are validated (R16).</param>
+/// <param name="hasReads">Whether the commit is explicit: its reads, if any, are validated before its decision (R16, R270).</param>
 /// <param name="isInDoubt">Whether an earlier request of the same transaction may have been written.</param>
 internal sealed class CommitMachine(bool hasReads, bool isInDoubt)
 {

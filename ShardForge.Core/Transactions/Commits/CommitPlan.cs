@@ -23,10 +23,14 @@ internal sealed class CommitPlan
         _parts = CommitPart.Group(spec.Writes, spec.LockedAt, map);
         _writeCount = spec.Writes.Length;
 
-        // Prefer a shard that this node leads, which saves a message for the decision. Otherwise the id picks the shard, which spreads the
-        // decisions evenly.
-        int chosen = (int)(spec.Id.Low % (ulong)_parts.Length);
-        for (int i = 0; i < _parts.Length; i++)
+        int ofCatalog = spec.Start is null ? -1 : Array.FindIndex(_parts, static part => part.Writes.Exists(IsSystemRow));
+        PrimaryGoesLast = ofCatalog >= 0;
+        IsExplicit = spec.HasReads || PrimaryGoesLast;
+
+        // Any other commit prefers a shard that this node leads, which saves a message for the decision. Otherwise the id picks the shard,
+        // which spreads the decisions evenly.
+        int chosen = PrimaryGoesLast ? ofCatalog : (int)(spec.Id.Low % (ulong)_parts.Length);
+        for (int i = 0; i < _parts.Length && !PrimaryGoesLast; i++)
         {
             int at = (chosen + i) % _parts.Length;
             if (isLocal(_parts[at].Writes[0].Key))
@@ -46,12 +50,21 @@ internal sealed class CommitPlan
                 others.Add(write.KeyArray());
         }
 
-        _prewrite = new() { Primary = Primary, SecondaryKeys = others, IsExplicit = spec.HasReads, KeepsRowLocks = spec.KeepsRowLocks };
+        _prewrite = new() { Primary = Primary, SecondaryKeys = others, IsExplicit = IsExplicit, KeepsRowLocks = spec.KeepsRowLocks };
         _prewriteOfOthers = _prewrite with { SecondaryKeys = [] };
     }
 
     /// <summary>The key at which the transaction is decided. It is the first key of the first part, also after splits.</summary>
     public byte[] Primary { get; }
+
+    /// <summary>
+    /// Whether the commit writes system rows, which all databases read. Their shard then has the primary and is prewritten last, so that
+    /// none of their locks waits for another shard (R270).
+    /// </summary>
+    public bool PrimaryGoesLast { get; }
+
+    /// <summary>Whether only the decision commits the transaction, so that the primary's shard alone can roll it back (R16).</summary>
+    public bool IsExplicit { get; }
 
     /// <summary>The parts as first grouped, starting with the primary's.</summary>
     public IReadOnlyList<CommitPart> Parts => _parts;
@@ -93,4 +106,7 @@ internal sealed class CommitPlan
 
         return keys;
     }
+
+    private static bool IsSystemRow(KeyWrite write) =>
+        NamespaceKey.NamespaceOf(write.Key.Span) != KeyNamespace.User && NamespaceKey.SlotOf(write.Key.Span) == Slot.OfCatalog;
 }

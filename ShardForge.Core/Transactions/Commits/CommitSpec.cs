@@ -44,6 +44,9 @@ internal sealed record CommitSpec
     /// <summary>See <see cref="TransactionOptions.IsPatient"/>.</summary>
     public bool IsPatient { get; init; }
 
+    /// <summary>See <see cref="ShardWatch.Lost"/>. It is the default token if no shard is watched.</summary>
+    public CancellationToken ShardLost { get; init; }
+
     /// <summary>See <see cref="TransactionOptions.MayUseReserve"/>.</summary>
     public bool MayUseReserve { get; init; }
 

@@ -18,6 +18,7 @@ namespace ShardForge.Transactions.Commits;
 /// one shard             one entry ───────────────────────────────────────────────────► done
 /// several shards        parallel prewrites ─ all durable, so committed ──────────────► return; then hints, decision, resolutions
 ///   with reads          prewrites ─ validate the reads ─ decision at the primary ────► return; then resolutions
+///   with system rows    other prewrites ─ the catalog's ─ as with reads ─────────────► return; then resolutions
 ///   a prewrite refused  the transaction can never have all its locks ────────────────► throw; then roll back
 ///   a prewrite in doubt propose an abort at the primary; the first decision wins ────► that decision, or unknown if unreachable
 /// </code>
@@ -170,13 +171,15 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         _keptForAsking = limit / 4 < s_askLimit ? limit / 4 : s_askLimit;
         Deadline deadline = context.StartCallOf(spec.IsPatient, limit - _keptForAsking, stop.Token);
-        (_gate, _machine) = (new Lock(), new CommitMachine(spec.HasReads, isInDoubt: mayBeOneEntry));
+        if (spec.ShardLost.CanBeCanceled)
+            deadline.EndingWith(spec.ShardLost);
         _failed = new TaskCompletionSource<Exception>(TaskCreationOptions.RunContinuationsAsynchronously);
         _plan = new CommitPlan(spec, context.Router.Maps.Current!, context.IsLocal);
+        (_gate, _machine) = (new Lock(), new CommitMachine(_plan.IsExplicit, isInDoubt: mayBeOneEntry));
         _ending = new CommitFinalizer(context, spec, _plan, mayBeOneEntry);
         context.Open.Add(spec.Id, _plan.Primary, context.TimeProvider.GetTimestamp());
         Task<Timestamp>[] prewrites = StartPrewrites(deadline);
-        if (!Rules.R15WaitsForAll && !spec.HasReads && await prewrites[0].ConfigureAwait(false) is { IsZero: false } first)
+        if (!Rules.R15WaitsForAll && !_plan.IsExplicit && await prewrites[0].ConfigureAwait(false) is { IsZero: false } first)
             return first;
         Attempt attempt = new(Task.WhenAll(prewrites), deadline, stop, cancellationToken);
         await Task.WhenAny(attempt.Prewrites, _failed.Task).ConfigureAwait(false);
@@ -197,7 +200,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         }
 
         if (_machine.OnLocked() == CommitPhase.Undecided)
-            return await CommitWithReadsAsync(commit, attempt).ConfigureAwait(false);
+            return await CommitExplicitlyAsync(commit, attempt).ConfigureAwait(false);
         context.Known.Add(spec.Id, commit, isDurable: false);
         attempt.End();
         await LeaveToBackgroundAsync(_ending.FinishAsync(commit, isDecided: false)).ConfigureAwait(false);
@@ -209,13 +212,21 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     {
         using DeferredWakes flush = spec.Writes.Length <= SharedFlushWritesMax ? DeferredWakes.Begin() : default;
         Task<Timestamp>[] prewrites = new Task<Timestamp>[_plan.Parts.Count];
-        for (int i = 0; i < prewrites.Length; i++)
+        for (int i = _plan.PrimaryGoesLast ? 1 : 0; i < prewrites.Length; i++)
             prewrites[i] = PrewriteAsync(_plan.Parts[i], deadline);
+        if (_plan.PrimaryGoesLast)
+            prewrites[0] = PrewritePrimaryAfterAsync(Task.WhenAll(prewrites[1..]), deadline);
         return prewrites;
     }
 
+    private async Task<Timestamp> PrewritePrimaryAfterAsync(Task others, Deadline deadline)
+    {
+        await others.ConfigureAwait(false);
+        return _failed.Task.IsCompleted ? default : await PrewriteAsync(_plan.Parts[0], deadline).ConfigureAwait(false);
+    }
+
     // Validates the reads after the prewrites, and only then writes the decision (R16).
-    private async ValueTask<Timestamp> CommitWithReadsAsync(Timestamp commit, Attempt attempt)
+    private async ValueTask<Timestamp> CommitExplicitlyAsync(Timestamp commit, Attempt attempt)
     {
         try
         {

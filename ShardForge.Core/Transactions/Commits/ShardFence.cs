@@ -5,9 +5,9 @@ namespace ShardForge.Transactions.Commits;
 /// the slots hold no copy.
 /// </summary>
 /// <remarks>
-/// A fence, such as a table's epoch, has a copy in every shard, and one commit writes all copies. Each shard of a transaction validates its
-/// own copy as a read at its minimum commit timestamp (R16). A later change of the fence therefore lands above all those timestamps, and so
-/// above the commit timestamp, which is their maximum. The transaction is as safe as if it had validated at its commit timestamp, and still
-/// commits in one round of prewrites.
+/// A fence, such as a table's epoch, has copies in several shards, and one commit writes all copies. If each shard that a transaction
+/// writes has one, it validates that copy as a read at its minimum commit timestamp (R16). A later change of the fence therefore lands
+/// above all those timestamps, and so above the commit timestamp, which is their maximum. The transaction is as safe as if it had validated
+/// at its commit timestamp, and still commits in one round of prewrites. Any other transaction does validate a copy at that timestamp.
 /// </remarks>
 internal delegate ReadOnlyMemory<byte>[]? ShardFence(SlotRange slots);

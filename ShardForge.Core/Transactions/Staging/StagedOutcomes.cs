@@ -13,8 +13,8 @@ namespace ShardForge.Transactions.Staging;
 /// </summary>
 /// <remarks>
 /// The outcome key decides. The transaction's own commit writes it, and anybody else may write an abort if the
-/// key is still absent, which makes that commit conflict. The key is deleted once every shard knows the outcome. Every step is idempotent,
-/// and may run on several nodes at once. Thread-safe.
+/// key is still absent, which makes that commit conflict. The key is deleted once all shards of its reach know the outcome. Every step
+/// is idempotent, and may run on several nodes at once. Thread-safe.
 /// </remarks>
 internal sealed class StagedOutcomes(TransactionContext context)
 {
@@ -46,17 +46,18 @@ internal sealed class StagedOutcomes(TransactionContext context)
     /// <summary>The transactions of this node that have staged writes and have not ended. They get heartbeats.</summary>
     public ConcurrentDictionary<OperationId, ClientTransaction> Open { get; } = new();
 
-    /// <summary>Tells all shards an outcome that is already certain. Never throws.</summary>
+    /// <summary>Tells the shards of a reach an outcome that is already certain. Never throws.</summary>
     /// <param name="id">The transaction.</param>
     /// <param name="commit">The commit timestamp, or zero if the transaction can never commit.</param>
+    /// <param name="reach">The transaction's reach, or null for all shards.</param>
     /// <returns>False if a shard has not confirmed it. Its leader then asks for the outcome itself.</returns>
-    public async Task<bool> TellAsync(OperationId id, Timestamp commit)
+    public async Task<bool> TellAsync(OperationId id, Timestamp commit, StagedReach? reach)
     {
         try
         {
             StagedTransaction outcome =
                 new() { Id = id, Phase = commit.IsZero ? StagedPhase.Ended : StagedPhase.Committed, Commit = commit };
-            await new StagingRound(context, outcome, start: null, context.StartBackground).RunAsync(SlotRange.All, [])
+            await new StagingRound(context, outcome, start: null, context.StartBackground).RunAsync(reach?.Slots ?? SlotRange.All, [])
                 .ConfigureAwait(false);
             return true;
         }
@@ -66,17 +67,19 @@ internal sealed class StagedOutcomes(TransactionContext context)
         }
     }
 
-    /// <summary>Aborts a transaction unless it has committed, and tells all shards which it was. Never throws.</summary>
-    public async Task DecideAsync(OperationId id)
+    /// <summary>Aborts a transaction unless it has committed, and tells its shards which it was. Never throws.</summary>
+    public async Task DecideAsync(OperationId id, StagedReach? reach)
     {
         try
         {
-            byte[] key = StagingRequests.OutcomeKeyOf(id);
+            byte[] key = StagingRequests.OutcomeKeyOf(id, reach);
             await WriteAsync(key, value: [0]).ConfigureAwait(false);
             (byte[]? value, Timestamp written) = await context.Reads.AskAsync(key, readAt: null, context.Stopping).ConfigureAwait(false);
-            bool isCommitted = value.AsSpan().SequenceEqual(StagingRequests.CommittedOutcome);
-            if (value is not null && await TellAsync(id, isCommitted ? written : default).ConfigureAwait(false))
-                await ForgetAsync(id).ConfigureAwait(false);
+
+            // The given reach may be that of an early round. A shard beyond it must hear of a commit, but can find an abort again.
+            bool isCommitted = StagingRequests.IsCommitted(value, out StagedReach? final);
+            if (value is not null && await TellAsync(id, isCommitted ? written : default, final ?? reach).ConfigureAwait(false))
+                await ForgetAsync(id, reach).ConfigureAwait(false);
         }
         catch (Exception error) when (IsTransient(error))
         {
@@ -85,11 +88,11 @@ internal sealed class StagedOutcomes(TransactionContext context)
     }
 
     /// <summary>Deletes the outcome key of a transaction whose outcome all shards have confirmed. Never throws.</summary>
-    public async Task ForgetAsync(OperationId id)
+    public async Task ForgetAsync(OperationId id, StagedReach? reach)
     {
         try
         {
-            await WriteAsync(StagingRequests.OutcomeKeyOf(id), value: null).ConfigureAwait(false);
+            await WriteAsync(StagingRequests.OutcomeKeyOf(id, reach), value: null).ConfigureAwait(false);
         }
         catch (Exception error) when (IsTransient(error))
         {
@@ -100,26 +103,26 @@ internal sealed class StagedOutcomes(TransactionContext context)
     /// <summary>One round of upkeep: resumes publishing, and ends the transactions whose coordinators are gone.</summary>
     public async Task ReviewAsync(IEnumerable<ShardReplica> replicas)
     {
-        OperationId[] undecided = [.. replicas.SelectMany(static replica => replica.ReviewStaged()).Distinct()
-            .Where(id => Open.GetValueOrDefault(id) is not { IsOverdue: false })];
+        StagedTransaction[] undecided = [.. replicas.SelectMany(static replica => replica.ReviewStaged()).DistinctBy(static each => each.Id)
+            .Where(each => Open.GetValueOrDefault(each.Id) is not { IsOverdue: false })];
         ShardStatus[] states = await Task.WhenAll(undecided.Select(AskAsync)).ConfigureAwait(false);
         Dictionary<OperationId, long> silentSince = [];
         List<Task> deciding = [];
-        foreach ((OperationId id, ShardStatus state) in undecided.Zip(states).Where(static each => each.Second != ShardStatus.Live))
+        foreach ((StagedTransaction each, ShardStatus state) in undecided.Zip(states).Where(static pair => pair.Second != ShardStatus.Live))
         {
-            long since = silentSince[id] = _silentSince.GetValueOrDefault(id, context.TimeProvider.GetTimestamp());
+            long since = silentSince[each.Id] = _silentSince.GetValueOrDefault(each.Id, context.TimeProvider.GetTimestamp());
             if (state == ShardStatus.Decided || context.TimeProvider.GetElapsedTime(since) >= SilenceMax)
-                deciding.Add(DecideAsync(id));
+                deciding.Add(DecideAsync(each.Id, each.Reach));
         }
         _silentSince = silentSince;
         await Task.WhenAll(deciding).ConfigureAwait(false);
     }
 
     // A transaction counts as live while its outcome key has no leader, because its heartbeats cannot arrive either.
-    private async Task<ShardStatus> AskAsync(OperationId id)
+    private async Task<ShardStatus> AskAsync(StagedTransaction record)
     {
-        TransactionRequest status =
-            new() { Question = TransactionRequestKind.Status, Transaction = id, Keys = [StagingRequests.OutcomeKeyOf(id)] };
+        byte[] outcome = StagingRequests.OutcomeKeyOf(record.Id, record.Reach);
+        TransactionRequest status = new() { Question = TransactionRequestKind.Status, Transaction = record.Id, Keys = [outcome] };
         try
         {
             using Deadline deadline = context.StartBackground();

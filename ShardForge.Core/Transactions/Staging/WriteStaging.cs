@@ -2,11 +2,13 @@ using System.Buffers;
 using System.Diagnostics.CodeAnalysis;
 using System.Runtime.InteropServices;
 using ShardForge.Common;
+using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Replication.Staging;
+using ShardForge.Routing;
 using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Transactions.Staging;
@@ -15,7 +17,7 @@ namespace ShardForge.Transactions.Staging;
 /// The coordinator of a large SQL transaction: moves its write buffer to the shards, and takes those writes to their end.
 /// </summary>
 /// <remarks><code>
-/// buffer is full ─► stage ─► … ─► stage the rest ─► prepare all shards ─► commit the outcome key ─► tell all shards
+/// buffer is full ─► stage ─► … ─► stage the rest ─► prepare its shards ─► commit the outcome key ─► tell its shards
 ///                   R84           R84               R87                   R88, an ordinary commit   R89
 /// </code>
 /// A write's sequence number is the number of the last savepoint before it, followed by the number of the round that staged it. Only the
@@ -52,6 +54,13 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     // The slots of all keys that were collected. The other two are guarded by the turn: those that were sent, and confirmed (R123).
     private SlotRange? _collected, _sentTo, _begunIn;
     private bool _isBegun, _mayCommit, _hasEnded;
+    private volatile StagedReach? _reach;
+
+    /// <summary>The shards that may have a record, or null if all must be told. Any thread may read this after the first round.</summary>
+    public StagedReach? Reach => _reach;
+
+    /// <summary>The key that decides the transaction (R88). It does not change after the first round has been collected.</summary>
+    public byte[] OutcomeKey => StagingRequests.OutcomeKeyOf(transaction.Id, _reach);
 
     /// <summary>Whether any shard may have staged writes of the transaction.</summary>
     public bool HasSent => _stagingCount > 0;
@@ -83,11 +92,12 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         if (Writes.StageableBytes == 0 || Writes.Journal is not { } journal)
             return;
 
-        context.Staging.Open[transaction.Id] = transaction;
         long recoveries = context.RowLocks.Recoveries;
         List<byte[]> replaced = [];
         Collect(journal, replaced);
         (int keyCount, SlotRange slots) = (_keys.Count, _collected ??= SlotRange.All);
+        ExtendReach(slots);
+        context.Staging.Open[transaction.Id] = transaction;
         StagedTransaction staged = new() { Id = transaction.Id, Phase = StagedPhase.Open, Ranges = _sentRanges };
         bool overlaps = mayOverlap && CanOverlap;
         if (overlaps)
@@ -136,17 +146,17 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
             await SendAsync(StagedPhase.Open, [], slots: null, cancellationToken).ConfigureAwait(false);
     }
 
-    /// <summary>Stages the rest of the buffer, prepares all shards, and adds the outcome key to the writes of the commit.</summary>
+    /// <summary>Stages the rest of the buffer, prepares the shards, and adds the outcome key to the writes of the commit.</summary>
     public async ValueTask PrepareAsync(CancellationToken cancellationToken)
     {
         await StageAsync(mayOverlap: false, cancellationToken).ConfigureAwait(false);
         await SendAsync(StagedPhase.Prepared, [], slots: null, cancellationToken).ConfigureAwait(false);
 
         // The commit validates the key from the current snapshot, but others may have aborted the transaction before that (R90).
-        byte[] outcome = StagingRequests.OutcomeKeyOf(transaction.Id);
+        byte[] outcome = OutcomeKey;
         if (transaction.First < transaction.Start)
             await transaction.ValidateUpToStartAsync([outcome], [], transaction.First, cancellationToken).ConfigureAwait(false);
-        Writes.Put(outcome, StagingRequests.CommittedOutcome, lifeMilliseconds: 0);
+        Writes.Put(outcome, StagingRequests.CommittedOutcome(_reach), lifeMilliseconds: 0);
         _mayCommit = true;
         if (context.Staging.OnPhase is { } observe)
             await observe(StagedPhase.Prepared).ConfigureAwait(false);
@@ -158,8 +168,8 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         _hasEnded = true;
         if (context.Staging.OnPhase is { } observe)
             await observe(StagedPhase.Committed).ConfigureAwait(false);
-        if (await context.Staging.TellAsync(transaction.Id, commit).ConfigureAwait(false))
-            context.Background.Track(context.Staging.ForgetAsync(transaction.Id));
+        if (await context.Staging.TellAsync(transaction.Id, commit, _reach).ConfigureAwait(false))
+            context.Background.Track(context.Staging.ForgetAsync(transaction.Id, _reach));
         context.Staging.Open.TryRemove(transaction.Id, out _);
     }
 
@@ -170,7 +180,19 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
             return;
         _hasEnded = true;
         if (context.Staging.Open.TryRemove(transaction.Id, out _))
-            Hold(_mayCommit ? context.Staging.DecideAsync(transaction.Id) : AbortAsync());
+            Hold(_mayCommit ? context.Staging.DecideAsync(transaction.Id, _reach) : AbortAsync());
+    }
+
+    // The first round decides, because the outcome key must not move when the feature level rises. The reach has whole shards, because
+    // both halves of a split inherit the record.
+    private void ExtendReach(SlotRange slots)
+    {
+        if (_reach is null && (_stagingCount > 1 || !context.Features.IsAgreed(FeatureLevels.StagedReach)))
+            return;
+        ArraySegment<ShardRoute> shards = context.Router.Maps.Current!.FindAll(slots);
+        SlotRange whole = shards[0].Slots.Union(shards[^1].Slots);
+        _reach = _reach is { } earlier ? earlier with { Slots = earlier.Slots.Union(whole) }
+            : new StagedReach(whole, slots.Place(StagingRequests.HashOf(transaction.Id)));
     }
 
     private int CountShards() =>
@@ -179,7 +201,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     // A round that is still running is refused wherever it comes after the abort (R90).
     private async Task AbortAsync()
     {
-        await context.Staging.TellAsync(transaction.Id, commit: default).ConfigureAwait(false);
+        await context.Staging.TellAsync(transaction.Id, commit: default, _reach).ConfigureAwait(false);
         await _running.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
@@ -218,6 +240,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
                 Commit = phase == StagedPhase.Prepared ? context.Timestamps.LastKnown.Next : default,
                 Ranges = _sentRanges,
                 RolledBack = rolledBack,
+                Reach = _reach,
             };
             StagingRound round = new(context, record, transaction.First, () => transaction.StartDeadline(cancellationToken))
             {
@@ -225,8 +248,8 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
                 Written = _sentTo = slots ?? _sentTo,
             };
 
-            // A recovery from a lost majority does not know the slots, and takes a shard that was not prepared for one that lags.
-            if ((phase == StagedPhase.Prepared ? SlotRange.All : _sentTo) is { } reached)
+            // A recovery from a lost majority takes a shard of the reach that was not prepared for one that lags.
+            if ((phase == StagedPhase.Prepared ? record.Reach?.Slots ?? SlotRange.All : _sentTo) is { } reached)
                 await round.RunAsync(reached, keys).ConfigureAwait(false);
             (_isBegun, _begunIn, _confirmedRollbacks) = (true, _sentTo, rolledBack);
         }

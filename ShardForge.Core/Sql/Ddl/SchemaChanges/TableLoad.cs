@@ -21,7 +21,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
     private const int RowsMin = 100, BufferedBytesMin = 256 * 1024, PendingBytesMax = 8 * 1024 * 1024;
 
     private readonly StoreClient _client = work.Service.Client;
-    private readonly HashSet<byte[]> _prefixes = new(ByteOrder.Instance);
+    private readonly Dictionary<byte[], SlotRange> _homesByPrefix = new(ByteOrder.Instance);
 
     // The keys of unique indexes among the pending entries.
     private readonly HashSet<byte[]> _pendingKeys = new(ByteOrder.Instance);
@@ -102,7 +102,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         if (isBulk)
         {
             await work.Job.ClaimAsync(storage.TablePrefix, run.Cancellation).ConfigureAwait(false);
-            _prefixes.Add(storage.TablePrefix);
+            _homesByPrefix[storage.TablePrefix] = table.Home;
             Position = new Mark(Position.Batches + 1, IsUnsettled: true);
         }
 
@@ -165,9 +165,10 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
     {
         try
         {
-            foreach (byte[] prefix in _prefixes)
+            foreach ((byte[] prefix, SlotRange home) in _homesByPrefix)
             {
-                await foreach (byte[] key in _client.ExportAsync(RowSnapshot.RangeOf(prefix).Keys, after, _writtenUpTo, cancellationToken)
+                PlacedRange loaded = RowSnapshot.RangeOf(prefix) with { Slots = home };
+                await foreach (byte[] key in _client.ExportAsync(loaded, after, _writtenUpTo, cancellationToken)
                     .Where(static entry => !entry.Version.IsDeleted).Select(static entry => entry.Key).ConfigureAwait(false))
                 {
                     _pending.Add(key, []);

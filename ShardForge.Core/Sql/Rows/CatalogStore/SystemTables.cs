@@ -110,7 +110,7 @@ internal static class SystemTables
     public static IReadOnlyList<Table> OfTables { get; } = [Tables, Columns, Indexes, Constraints, References];
 
     /// <summary>The slot that holds the catalog, which is the hash of an empty partition key.</summary>
-    public static Slot Slot { get; } = ShardForge.Slot.OfPartitionKey([]);
+    public static Slot Slot { get; } = ShardForge.Slot.OfCatalog;
 
     /// <summary>All rows of the catalog.</summary>
     public static PlacedRange Everything { get; } = RangeOf(Version.Id, LastCatalogId);

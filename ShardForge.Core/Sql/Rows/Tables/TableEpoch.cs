@@ -8,8 +8,8 @@ namespace ShardForge.Sql.Rows.Tables;
 
 /// <summary>Rejects the commits of writers that missed a table lock, and so may have used an outdated table definition (R47).</summary>
 /// <remarks><code>
-/// a commit that locked writers out:   validates that no row is new, and writes the epoch keys of all 256 parts
-/// every writer of the table:          validates that an epoch key in each of its shards was not written since it planned
+/// a commit that locked writers out:   validates that no row is new, and writes the epoch keys of the parts in the home
+/// every writer of the table:          validates that none of those keys was written since it planned (see ShardFence)
 /// </code>
 /// So a row written without knowledge of a new index either commits before the index, whose build has then read the row, or does not commit
 /// at all. A part is 256 slots, so a write to one shard still needs only one log entry. The keys are tombstones, or have
@@ -35,20 +35,34 @@ internal static class TableEpoch
         return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part * PartCount)));
     }
 
-    /// <summary>Returns a part whose key is in the table's home.</summary>
-    public static int PartAtHome(Table table) => FirstPartIn(table.Home);
+    /// <summary>Returns the first part that every epoch of the table writes.</summary>
+    public static int PartAtHome(Table table) => FirstPartIn(SlotsOf(table));
+
+    /// <summary>Returns the slots whose parts every epoch writes: the home, or the slot of the next part if the home has none.</summary>
+    public static SlotRange SlotsOf(Table table) =>
+        Math.Min(FirstPartIn(table.Home), PartCount - 1) * ClientTransaction.FenceSlots is var first
+            && table.Home.Contains(new Slot((ushort)first)) ? table.Home : SlotRange.Of(new Slot((ushort)first));
+
+    /// <summary>Returns the parts whose keys are in some slots.</summary>
+    public static IEnumerable<int> PartsIn(SlotRange slots) =>
+        Enumerable.Range(FirstPartIn(slots), (slots.Last / ClientTransaction.FenceSlots) - FirstPartIn(slots) + 1);
 
     private static int FirstPartIn(SlotRange slots) => (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
 
-    /// <summary>Returns a fence that gives each shard its own copy of the tables' epoch keys.</summary>
+    /// <summary>Returns a fence that gives each shard which is in the homes of all the tables its own copy of their epoch keys.</summary>
+    /// <remarks>No key outside a home is used at any feature level, because the level may rise before the commit ends.</remarks>
     public static ShardFence FenceOf(List<TableStorage> tables) => slots =>
     {
-        int part = FirstPartIn(slots);
-        if (part * ClientTransaction.FenceSlots > slots.Last)
-            return null;
         ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count];
         for (int i = 0; i < keys.Length; i++)
+        {
+            SlotRange written = SlotsOf(tables[i].Table);
+            int part = Math.Max(FirstPartIn(slots), FirstPartIn(written));
+            if (part * ClientTransaction.FenceSlots > Math.Min(slots.Last, written.Last))
+                return null;
             keys[i] = tables[i].EpochKeyOf(part);
+        }
+
         return keys;
     };
 
