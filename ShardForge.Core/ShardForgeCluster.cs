@@ -149,8 +149,9 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
         }
     }
 
-    /// <summary>Waits until this node serves: it reaches a leader of every shard, so every key can be read and written.</summary>
+    /// <summary>Waits until this node serves: it reaches the timestamp oracle, the catalog and the other shards' leaders.</summary>
     /// <remarks>
+    /// A shard that has lost its majority delays this by one <see cref="ShardForgeConfig.OperationTimeout"/>, unless it has the catalog.
     /// The node's own replicas may still be catching up then. Before you stop another node, wait until
     /// <see cref="ClusterStatus.IsReady"/> of <see cref="GetStatus"/> is true, or the readiness check passes.
     /// </remarks>

@@ -176,6 +176,22 @@ public sealed class HealthTests
 
     [Category("Slow")]
     [Test]
+    public async Task A_node_that_returns_is_not_taken_for_healthy_before_it_has_reported()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(Mortal);
+        await cluster[0].UntilHealthyAsync();
+        ClusterHealth? atReturn = null;
+        cluster[0].Node.Network.PeerStateChanged += (_, isConnected) => atReturn ??= isConnected ? cluster[0].GetStatus().Health : null;
+        await cluster.KillAsync(2);
+        await cluster[0].UntilProblemAsync(HealthProblemKinds.NodeGone);
+        await cluster[0].PutAsync("k", "v");
+        await cluster.RestartAsync(2);
+        await cluster[0].UntilHealthyAsync();
+        Assert.That(atReturn, Is.AnyOf(ClusterHealth.Degraded, ClusterHealth.Unhealthy));
+    }
+
+    [Category("Slow")]
+    [Test]
     public async Task A_drained_node_is_not_ready_and_the_others_are_degraded()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(Calm);

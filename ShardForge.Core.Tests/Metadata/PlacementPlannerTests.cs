@@ -12,6 +12,18 @@ namespace ShardForge.Tests.Metadata;
 [Parallelizable(ParallelScope.All)]
 internal sealed class PlacementPlannerTests
 {
+    [TestCase(5, 3, FeatureLevels.CatalogReplicas, 5)]
+    [TestCase(9, 3, FeatureLevels.CatalogReplicas, 5)]
+    [TestCase(4, 3, FeatureLevels.CatalogReplicas, 3)]
+    [TestCase(5, 1, FeatureLevels.CatalogReplicas, 1)]
+    [TestCase(5, 3, FeatureLevels.CatalogReplicas - 1, 3)]
+    public void R272_The_shard_of_the_catalog_gets_as_many_replicas_as_the_metadata_group(int nodes, int factor, int level, int wanted)
+    {
+        World world = new(nodes, shards: 4, factor, level: level);
+        world.Settle();
+        Assert.That(world.ReplicaCounts(), Is.EqualTo([wanted, factor, factor, factor]));
+    }
+
     [Test]
     public void A_newly_formed_cluster_needs_no_placement_step([Values(1, 2, 3, 5)] int nodes)
     {
@@ -214,9 +226,9 @@ internal sealed class PlacementPlannerTests
     {
         private MetadataImage _image;
 
-        public World(int nodes, int shards, int factor, bool grows = false)
+        public World(int nodes, int shards, int factor, bool grows = false, int level = FeatureLevels.First)
         {
-            ClusterState state = States.Formation(nodes, shards, factor);
+            ClusterState state = States.Formation(nodes, shards, factor) with { FeatureLevel = level };
             _image = MetadataImage.OfFormation(state with { Settings = state.Settings with { GrowsReplication = grows } });
         }
 

@@ -354,6 +354,7 @@ internal sealed class NodeRuntime
             TimeProvider = TimeProvider.System,
             NextRandom = _core.Random.NextDouble,
             DescribeProblems = () => _status.DescribeProblems(),
+            DescribeProblemsOf = shard => _status.DescribeProblemsOf(shard),
         });
         MetadataService metadata = _core.Metadata;
         Transactions = new TransactionContext
@@ -543,19 +544,28 @@ internal sealed class NodeRuntime
         IsEncrypted = Config.Encryption is not null || (Metadata.Current is { } state && EncryptedNodes.AreAll(state)),
     };
 
-    /// <summary>Completes when every shard has a leader that this node can reach.</summary>
-    public async Task WaitUntilReadyAsync(CancellationToken cancellationToken)
+    /// <summary>Completes when this node reaches the oracle and the catalog, and has given the other shards time to answer.</summary>
+    public Task WaitUntilReadyAsync(CancellationToken cancellationToken) => WaitUntilServingAsync(settles: true, cancellationToken);
+
+    /// <summary>Completes when this node has reached the oracle and the catalog once, even if it does not now.</summary>
+    public Task WaitUntilStartedAsync(CancellationToken cancellationToken) =>
+        _hasStarted ? Task.CompletedTask : WaitUntilServingAsync(settles: false, cancellationToken);
+
+    private async Task WaitUntilServingAsync(bool settles, CancellationToken cancellationToken)
     {
         ThrowIfDisposed();
         try
         {
             await WaitUntilBroughtUpAsync(cancellationToken).ConfigureAwait(false);
-            await WaitForLeadersAsync(static _ => true, cancellationToken).ConfigureAwait(false);
+            await _readiness.WaitForOracleAndCatalogAsync(cancellationToken).ConfigureAwait(false);
             if (_core.IsClient)
                 await Transactions.LockLease!.BeginAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
-            await Monitor.CatchUp.SettleAsync(cancellationToken).ConfigureAwait(false);
             await Task.WhenAll(_keyPublished, _repaired.Checked).WaitAsync(cancellationToken).ConfigureAwait(false);
             _hasStarted = true;
+            if (!settles)
+                return;
+            await _readiness.WaitForOtherShardsAsync(cancellationToken).ConfigureAwait(false);
+            await Monitor.SettleAsync(cancellationToken).ConfigureAwait(false);
         }
         catch (OperationCanceledException error) when (cancellationToken.IsCancellationRequested)
         {
@@ -563,10 +573,6 @@ internal sealed class NodeRuntime
             throw new OperationCanceledException(message, error, cancellationToken);
         }
     }
-
-    /// <summary>Completes when this node has been ready once, even if a shard has no leader now.</summary>
-    public Task WaitUntilStartedAsync(CancellationToken cancellationToken) =>
-        _hasStarted ? Task.CompletedTask : WaitUntilReadyAsync(cancellationToken);
 
     /// <summary>Completes when this node is a member and its replicas are open.</summary>
     public Task WaitUntilBroughtUpAsync(CancellationToken cancellationToken) => _readiness.WaitUntilBroughtUpAsync(cancellationToken);

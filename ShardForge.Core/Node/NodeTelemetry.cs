@@ -108,9 +108,10 @@ internal sealed class NodeTelemetry(NodeCore core, OpenReplicas replicas, Status
     /// <summary>The number of missing or unreachable replicas in the shards that this node leads.</summary>
     private long CountMissing(ClusterState state)
     {
-        int wanted = Math.Min(state.ReplicationFactor, state.Nodes.Count(static node => !node.IsRemoved));
+        NodeInfo[] hosts = [.. state.Nodes.Where(static node => !node.IsRemoved)];
         return state.Shards.Where(shard => replicas.FindShard(shard.Shard) is { IsServing: true })
-            .Sum(shard => (long)Math.Max(0, wanted - shard.Group.Replicas.Count(replica => core.IsReachable(replica.NodeId))));
+            .Sum(shard => (long)Math.Max(0,
+                state.ReplicasWanted(shard, hosts) - shard.Group.Replicas.Count(replica => core.IsReachable(replica.NodeId))));
     }
 
     /// <summary>

@@ -23,7 +23,7 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
     // Limits concurrent probes: with hundreds of leaderless shards, the probes themselves would delay the elections.
     // A probe that has failed keeps its place, and only a few of those try again at a time.
     private readonly SemaphoreSlim _probes = new(16), _retries = new(4);
-    private long _oracleMissedAt;       // zero until the oracle has failed to answer
+    private long _oracleMissedAt;       // zero unless the oracle has failed to answer the last probe
 
     /// <summary>Whether a probe of the timestamp oracle has timed out recently. A waiting caller probes every second.</summary>
     public bool IsOracleMissed => _oracleMissedAt is not 0 and var missedAt && Stopwatch.GetElapsedTime(missedAt) < 3 * ProbeLimit;
@@ -40,6 +40,31 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
                 [.. state.MetadataGroup.Replicas.Select(static replica => replica.NodeId)])))
             waits.Add(WaitForOracleAsync(cancellationToken));
         await Task.WhenAll(waits).ConfigureAwait(false);
+    }
+
+    /// <summary>Completes when the timestamp oracle and the leader of the catalog's shard answer, which every statement needs.</summary>
+    public Task WaitForOracleAndCatalogAsync(CancellationToken cancellationToken) =>
+        WaitForLeadersAsync(static group => group.Slots.Contains(Slot.OfCatalog), cancellationToken);
+
+    /// <summary>Completes when the leaders of all shards have answered, or no further one has for an operation timeout.</summary>
+    public async Task WaitForOtherShardsAsync(CancellationToken cancellationToken)
+    {
+        // A probe must have time to fail, because only then does it look for a fatal cause.
+        TimeSpan patience = core.Live.OperationTimeout > 2 * ProbeLimit ? core.Live.OperationTimeout : 2 * ProbeLimit;
+        using CancellationTokenSource waiting = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        waiting.CancelAfter(patience);
+        try
+        {
+            await Task.WhenAll(maps.Of(core.Metadata.State).Shards.Select(async shard =>
+            {
+                await WaitForLeaderAsync(shard.Shard, waiting.Token).ConfigureAwait(false);
+                waiting.CancelAfter(patience);
+            })).ConfigureAwait(false);
+        }
+        catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)
+        {
+            // The node serves the other shards, and its status names those without a leader.
+        }
     }
 
     /// <summary>Completes when this node is a member and its replicas are open.</summary>
@@ -174,6 +199,7 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
             try
             {
                 await core.Metadata.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
+                Volatile.Write(ref _oracleMissedAt, 0);
                 return;
             }
             catch (OperationCanceledException error)

@@ -26,30 +26,56 @@ internal sealed class StatusReport(
         s_saidAgain = TimeSpan.FromMinutes(5);
 
     private readonly Lock _describing = new();
-    private Description? _described;        // under the lock
+    private Causes? _causes;                // under the lock
 
-    /// <summary>
-    /// Describes the current problems for error messages and the log. Many calls ask at once in an outage, and each status looks at
-    /// every shard. So one caller builds the text, and it is kept for a time that grows with the number of shards.
-    /// </summary>
-    public string DescribeProblems()
+    /// <summary>Describes the current problems that can keep a call from being answered, for error messages and the log.</summary>
+    public string DescribeProblems() => Describe(FindCauses());
+
+    /// <summary>Describes why a shard may not answer. Problems of other shards, and of nodes that it does not need, are left out.</summary>
+    public string DescribeProblemsOf(ShardId shard)
+    {
+        if (core.Metadata.Current is not { } state || state.FindGroup(shard) is not { } group)
+            return DescribeProblems();
+        if ((DescribeMinority(state, shard, group) ?? DescribeMinority(state, ShardId.Metadata, state.MetadataGroup)) is { } minority)
+            return minority;
+
+        // A node that is merely gone leaves the shard its majority, so it is no cause.
+        return Describe([.. FindCauses().Where(problem => problem.Kind != HealthProblemKinds.NodeGone && (problem.Shards.Count > 0
+            ? problem.Shards.Contains(shard.Value) || problem.Shards.Contains(ShardId.Metadata.Value)
+            : problem.Node is null || core.IsThisNode(problem.Node) || group.IsOn(problem.Node)))]);
+    }
+
+    private string? DescribeMinority(ClusterState state, ShardId shard, GroupInfo group)
+    {
+        string[] gone = [.. group.Replicas.Select(static replica => replica.NodeId).Where(node => !core.IsReachable(node))];
+        return gone.Length == 0 || clusterProblems.Links.ReachesMajority(state, group) ? null
+            : $"{ProblemText.Subject([shard.Value], "has", "have")} no majority, because {gone.Length} of its {group.Replicas.Count} "
+                + $"replicas cannot be reached: {string.Join(", ", gone.Order(StringComparer.Ordinal))}.";
+    }
+
+    private static string Describe(HealthProblem[] problems) =>
+        string.Join(' ', problems.Take(ProblemsDescribedMax).Select(static problem => problem.Text))
+        + (problems.Length > ProblemsDescribedMax ? $" And {problems.Length - ProblemsDescribedMax} more." : "");
+
+    // Many calls ask at once in an outage, and each status looks at every shard. So one caller builds the list, and it is kept for a time
+    // that grows with the number of shards.
+    private HealthProblem[] FindCauses()
     {
         TimeSpan life = s_describedFor + (s_describedPerShard * (maps.Current?.Shards.Count ?? 0));
         lock (_describing)
         {
-            if (_described is { } described && Stopwatch.GetElapsedTime(described.At) < life)
-                return described.Text;
-
-            // A failing task quotes its last error, which may quote this text, so both would grow with every failure.
-            List<HealthProblem> problems =
-                [.. GetOfDatabase().ProblemDetails.Where(static problem => problem.Kind != HealthProblemKinds.TaskFailing)];
-            string text = string.Join(' ', problems.Take(ProblemsDescribedMax).Select(static problem => problem.Text));
-            if (problems.Count > ProblemsDescribedMax)
-                text += $" And {problems.Count - ProblemsDescribedMax} more.";
-            _described = new Description(text, Stopwatch.GetTimestamp());
-            return text;
+            if (_causes is not { } known || Stopwatch.GetElapsedTime(known.At) >= life)
+                _causes = new Causes([.. GetOfDatabase().ProblemDetails.Where(CanStopCalls)], Stopwatch.GetTimestamp());
+            return _causes.Problems;
         }
     }
+
+    private static bool CanStopCalls(HealthProblem problem) => problem.Kind
+        is HealthProblemKinds.NotMember or HealthProblemKinds.OtherCluster or HealthProblemKinds.NodeGone or HealthProblemKinds.NodeSilent
+        or HealthProblemKinds.LinkDown or HealthProblemKinds.NoLeader or HealthProblemKinds.ReplicaStopped
+        or HealthProblemKinds.LogsDiverged or HealthProblemKinds.DiskFull or HealthProblemKinds.DiskFailing
+        or HealthProblemKinds.DiskMissing or HealthProblemKinds.WritesRefused or HealthProblemKinds.ColdStorage
+        or HealthProblemKinds.Overloaded || problem is { Kind: HealthProblemKinds.Version, Severity: ClusterHealth.Unhealthy };
 
     /// <summary>
     /// Periodically logs what the node is waiting for while it is not a member or some shard has no leader. A brief election is not logged.
@@ -115,8 +141,6 @@ internal sealed class StatusReport(
         ShardGroupStatus metadata = StatusOf(ShardId.Metadata, SlotRange.All, state.MetadataGroup);
         ShardGroupStatus[] shards = [.. state.Shards.Select(shard => StatusOf(shard.Shard, shard.Slots, shard.Group))];
         List<int> leaderless = [.. shards.Where(static shard => shard.LeaderNodeId is null).Select(static shard => shard.ShardId)];
-        bool isReady = core.Metadata.Membership.State == ServingState.Serving && leaderless.Count == 0
-            && !nodes.Any(static node => node is { IsLocal: true, IsDraining: true });
 
         // A node without a replica of the metadata group does not know its leader, but can tell if there can be none.
         if (open.FindGroup(ShardId.Metadata) is null
@@ -124,7 +148,6 @@ internal sealed class StatusReport(
             : metadata.LeaderNodeId is null && !clusterProblems.Links.IsRelayed(ShardId.Metadata, out _))
             leaderless.Insert(0, metadata.ShardId);
         problems.AddRange(clusterProblems.Find(state, leaderless));
-        isReady &= !problems.Exists(static each => each is { Kind: HealthProblemKinds.CatchingUp, Severity: ClusterHealth.Unhealthy });
         if (readiness.IsOracleMissed)
         {
             string members = string.Join(", ", state.MetadataGroup.Replicas.Select(static replica => replica.NodeId));
@@ -132,6 +155,10 @@ internal sealed class StatusReport(
                 $"The metadata group, on {members}, gives node {core.NodeId} no timestamps.", "Bring back a majority of those nodes."));
         }
 
+        bool isReady = core.Metadata.Membership.State == ServingState.Serving
+            && !nodes.Any(static node => node is { IsLocal: true, IsDraining: true })
+            && !problems.Exists(static each =>
+                each is { Kind: HealthProblemKinds.CatchingUp or HealthProblemKinds.NoLeader, Severity: ClusterHealth.Unhealthy });
         return With(problems, new ClusterStatus
         {
             NodeId = core.NodeId,
@@ -215,5 +242,5 @@ internal sealed class StatusReport(
             replicas);
     }
 
-    private sealed record Description(string Text, long At);
+    private sealed record Causes(HealthProblem[] Problems, long At);
 }

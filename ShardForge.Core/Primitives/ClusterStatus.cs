@@ -17,7 +17,8 @@ public sealed record ClusterStatus
     public Guid? ClusterId { get; init; }
 
     /// <summary>
-    /// Whether this node should get clients: it knows a leader for every shard, and it is neither drained nor being removed.
+    /// Whether this node should get clients: it reaches the timestamp oracle, the catalog and every shard that other nodes reach, and
+    /// it is neither drained nor being removed. Any other shard without a leader is only listed in <see cref="Problems"/>.
     /// After its start, a storage node is ready only when the replicas that it is to hold have caught up, so the next node may be stopped.
     /// </summary>
     public bool IsReady { get; init; }
@@ -113,14 +114,14 @@ public enum ClusterHealth
     Healthy,
 
     /// <summary>
-    /// All keys can be read and written, but nodes are missing, or something else needs attention: see
+    /// This node serves, but nodes are missing, a shard has no leader, or something else needs attention: see
     /// <see cref="ClusterStatus.Problems"/>.
     /// </summary>
     Degraded,
 
     /// <summary>
-    /// Some keys cannot be read or written now, since their shard has no leader that this node knows of or too many full disks; or a
-    /// replica on this node has stopped.
+    /// This node should get no clients: it lacks the timestamp oracle, the catalog or a shard that other nodes reach, or one of its own
+    /// replicas has stopped or is catching up.
     /// </summary>
     Unhealthy,
 }

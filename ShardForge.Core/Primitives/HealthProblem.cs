@@ -7,8 +7,8 @@ public sealed record HealthProblem
     public required string Kind { get; init; }
 
     /// <summary>
-    /// <see cref="ClusterHealth.Unhealthy"/> if some keys cannot be read or written through the reporting node, or if one of its own
-    /// replicas has stopped. Otherwise <see cref="ClusterHealth.Degraded"/>.
+    /// <see cref="ClusterHealth.Unhealthy"/> if the reporting node should get no clients, because it can serve none or another node can
+    /// do better. Otherwise <see cref="ClusterHealth.Degraded"/>.
     /// </summary>
     public required ClusterHealth Severity { get; init; }
 

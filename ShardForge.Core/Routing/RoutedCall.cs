@@ -76,6 +76,9 @@ internal sealed class RoutedCall
     /// <summary>How often the call has waited for a lock.</summary>
     public int LockWaitCount { get; private set; }
 
+    /// <summary>Whether the last response was about a lock, and no attempt has failed since.</summary>
+    public bool WaitsForLock { get; private set; }
+
     /// <summary>The leader that the last response named, or null if it named none.</summary>
     public string? Hint { get; private set; }
 
@@ -180,6 +183,7 @@ internal sealed class RoutedCall
     private CallState After(ShardRequest request, string node, ShardResponse response)
     {
         bool isWrite = request is WriteRequest;
+        WaitsForLock = response.Status == ShardStatus.Locked;
         switch (response.Status)
         {
             case ShardStatus.Conflict when response.Lock is not null && LockWaitCount < request.RollbackWaitsMax:
@@ -241,7 +245,7 @@ internal sealed class RoutedCall
     {
         FailureCount++;
         Hint = null;
-        _isBusy = false;
+        _isBusy = WaitsForLock = false;
         (_askedThisRound ??= new(StringComparer.Ordinal)).Add(node);
         LastFailure = $"{node}: {reason}";
     }

@@ -42,6 +42,13 @@ internal sealed partial class Router(RouterOptions options)
     /// </summary>
     public string Problems => _options.DescribeProblems() is { Length: > 0 } problems ? $" {problems}" : "";
 
+    /// <summary>Known reasons why a shard may not answer, as sentences to begin an error message. Empty if there are none.</summary>
+    public string ProblemsOf(ShardId shard) => _options.DescribeProblemsOf(shard) is { Length: > 0 } problems ? $"{problems} " : "";
+
+    /// <summary>Whether this node has links to a majority of a shard's replicas.</summary>
+    public bool IsLinkedToMajority(ShardRoute shard) =>
+        2 * shard.Nodes.Count(node => IsLocal(node) || _options.Link.IsConnected(node)) > shard.Nodes.Count;
+
     /// <summary>Returns the current shard map, waiting within the deadline if the cluster is not formed yet.</summary>
     public ValueTask<ShardMap> GetMapAsync(Deadline deadline) =>
         _options.Maps.Current is { } map ? new(map) : WaitForMapAsync(0, deadline);
@@ -219,7 +226,7 @@ internal sealed partial class Router(RouterOptions options)
             if (unanswered is not null)
                 throw RouterErrors.OutcomeUnknown(unanswered, route, target, call, deadline.WhyEnded, Locks, deadline.Limit);
             deadline.ThrowIfOwnerStopped();
-            throw RouterErrors.Unavailable(this, _options.NodeId, call, deadline.Limit);
+            throw RouterErrors.Unavailable(this, _options.NodeId, route, call, deadline.Limit);
         }
         catch (OutOfMemoryException) when (request is WriteRequest write && route is not null)
         {
@@ -365,6 +372,9 @@ internal sealed record RouterOptions
 
     /// <summary>Describes, in whole sentences for error messages, the known reasons why leaders may not answer.</summary>
     public Func<string> DescribeProblems { get; init; } = static () => "";
+
+    /// <summary>Like <see cref="DescribeProblems"/>, but only the reasons that concern one shard, with the likeliest first.</summary>
+    public Func<ShardId, string> DescribeProblemsOf { get; init; } = static _ => "";
 
     /// <summary>Longest wait for one node's answer before another is asked.</summary>
     public TimeSpan AttemptTimeout { get; init; } = TimeSpan.FromSeconds(1.5);

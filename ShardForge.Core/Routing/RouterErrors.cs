@@ -7,13 +7,15 @@ namespace ShardForge.Routing;
 /// </summary>
 internal static class RouterErrors
 {
-    public static ShardUnavailableException Unavailable(Router router, string nodeId, RoutedCall call, TimeSpan limit)
+    public static ShardUnavailableException Unavailable(Router router, string nodeId, ShardRoute? route, RoutedCall call, TimeSpan limit)
     {
+        string time = $"within {limit.TotalSeconds:0.###} s";
         string tried = call.LastFailure is null ? "" : $" ({call.FailureCount} attempts; last: {call.LastFailure})";
-        return new($"No leader answered node {nodeId} within {limit.TotalSeconds:0.###} s{tried}.{router.Problems} Nothing was written.")
-        {
-            Waited = limit,
-        };
+        string cause = route is null ? $"Node {nodeId} got no shard map {time}.{router.Problems}"
+            : call.WaitsForLock
+                ? $"A key in shard {route.Shard} is locked by another commit, which was not decided {time}.{router.Problems}"
+            : $"{router.ProblemsOf(route.Shard)}No leader of shard {route.Shard} answered node {nodeId} {time}{tried}.";
+        return new($"{cause} Nothing was written.") { Waited = limit };
     }
 
     /// <summary>Returns the exception for a negative response when no attempt is in doubt.</summary>

@@ -513,7 +513,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 await node.WaitForLeadersAsync(owner.HasMajorityUp, limit.Token).ConfigureAwait(false);
                 if (IsClient)
                     await node.Transactions.LockLease!.BeginAsync().WaitAsync(limit.Token).ConfigureAwait(false);
-                await node.Monitor.CatchUp.SettleAsync(limit.Token).ConfigureAwait(false);
+                await node.Monitor.SettleAsync(limit.Token).ConfigureAwait(false);
             }
             catch (OperationCanceledException error) when (!cancellationToken.IsCancellationRequested)
             {

@@ -104,7 +104,8 @@ internal sealed class ServiceCopies : IAsyncDisposable
     public Task UntilPlacedOnAsync(params string[] nodes) => UntilAsync(status =>
     {
         Dictionary<string, int> counts = new(status.Shards.SelectMany(static shard => shard.Replicas).CountBy(static each => each.NodeId));
-        return status.Health == ClusterHealth.Healthy && status.Shards.All(static shard => shard.Replicas.Count == 3)
+        return status.Health == ClusterHealth.Healthy && status.Shards.All(shard => shard.Replicas.Count
+                == (nodes.Length >= 5 && shard.FirstSlot <= Slot.OfCatalog.Value && Slot.OfCatalog.Value <= shard.LastSlot ? 5 : 3))
             && counts.Keys.ToHashSet().SetEquals(nodes) && counts.Values.Max() - counts.Values.Min() <= 1
             && status.Metadata!.Replicas.Count == (nodes.Length < 5 ? 3 : 5)
             && status.Metadata.Replicas.All(replica => nodes.Contains(replica.NodeId));

@@ -45,14 +45,32 @@ public sealed class ColocationTests
     public async Task New_databases_get_a_shard_each_and_are_spread_evenly()
     {
         await using ShardForgeCluster node = await OpenAsync();
-        for (int i = 0; i < 7; i++)
+        for (int i = 0; i < 6; i++)
             await node.RunAsync($"create database d{i}");
         await node.RunAsync("create database wide colocation false");
 
         DatabaseOverview[] all = [.. (await node.Admin.GetDatabasesAsync()).Where(static each => each.Name is not ['t', ..])];
-        Assert.That(all[..^1].CountBy(static each => each.Shards.Single()).Select(static each => each.Value), Is.All.EqualTo(2));
+        Assert.That(all[..^1].CountBy(static each => each.Shards.Single()).Select(static each => each.Value), Is.EqualTo([1, 2, 2, 2]));
         Assert.That(all[^1] is { IsColocated: false, Shards.Count: 4 }, Is.True);
         Assert.That(SystemTables.Slot.Value, Is.InRange(all[0].Home.First, all[0].Home.Last));
+    }
+
+    [Test]
+    public async Task R47_An_epoch_fences_a_writer_that_also_writes_outside_the_home_whenever_the_level_rises(
+        [Values("select", "notify c", "insert into wide select generate_series(1, 20)")] string beside, [Values(0, 1, 2)] int risesAt)
+    {
+        await using ShardForgeCluster node = await OpenAsync();
+        int level = ShardForge.Metadata.FeatureLevels.HomeEpochs - (risesAt == 0 ? 0 : 1);
+        node.Node.Transactions.Features = new(() => level, () => level, static (_, _) => new(false));
+        await node.RunAsync("create database shop");
+        await node.RunInAsync("shop", "create table wide (id int primary key) with (colocation = false); create table t (n int)");
+        await using ShardForgeConnection writer = await node.Sql.ForDatabase("shop").OpenConnectionAsync();
+        await writer.RunAsync($"begin; {beside}; insert into t values (1)");
+        await writer.LoseLocksAsync();
+        level += risesAt == 1 ? 1 : 0;
+        await node.RunInAsync("shop", "create index on t (n)");
+        level += risesAt == 2 ? 1 : 0;
+        Assert.That(await writer.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
     }
 
     [Test]

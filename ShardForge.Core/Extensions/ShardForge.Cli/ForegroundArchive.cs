@@ -43,7 +43,8 @@ internal sealed class ForegroundArchive(Session session, IObjectStore store, str
             await Task.Delay(s_pause, interrupted);
             try
             {
-                if ((await node.GetStatusAsync(interrupted)).Health != ClusterHealth.Unhealthy)
+                if (await node.GetStatusAsync(interrupted) is { Health: not ClusterHealth.Unhealthy } status
+                    && !status.ProblemDetails.Any(static problem => problem.Kind == HealthProblemKinds.NoLeader))
                     return;
             }
             catch (Exception error) when (IsTransient(error))

@@ -62,7 +62,7 @@ internal sealed record ConsoleStatus(ClusterOverview Overview, int Shards, int L
     public static ConsoleStatus Of(ClusterOverview all, bool withShards)
     {
         HashSet<string> connected = [.. all.Nodes.Where(static node => node.IsConnected).Select(static node => node.Id)];
-        return new(all with { Shards = withShards ? all.Shards : [], Problems = [] }, all.Shards.Count,
+        return new(all with { Shards = withShards ? all.Shards : [] }, all.Shards.Count,
             all.Shards.Count(static shard => shard.Leader is null),
             all.Shards.Count(shard => shard.Replicas.Any(replica => replica.Fault is not null || !connected.Contains(replica.Node))));
     }

@@ -243,7 +243,7 @@ internal sealed class FormationMachine
         bool isDurable = nodes.Any(static node => node.HasDisk);
         string[] hosts = [.. nodes.Where(node => !isDurable || !node.IsInMemory).Select(static node => node.NodeId)];
         PlacementPlan plan =
-            Placement.Place(hosts, _settings.Cluster.ShardCount, Math.Min(_settings.Cluster.ReplicationFactor, hosts.Length));
+            Placement.Place(hosts, _settings.Cluster.ShardCount, Math.Min(_settings.Cluster.ReplicationFactor, hosts.Length), level);
         Decide(
             new()
             {

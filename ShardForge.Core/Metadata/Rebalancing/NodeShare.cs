@@ -19,14 +19,14 @@ internal sealed record NodeShare(IReadOnlyList<(ShardId Shard, ReplicaId Replica
         NodeInfo[] hosts = [.. state.Nodes.Where(each => each.IsActive && state.MayHoldReplicas(each) && !unlisted.Contains(each.NodeId))];
         bool isHost = hosts.Contains(node), isAllowed = PlacementRules.Of(state).Allows(node.Labels);
         int votes = Placement.MetadataReplicaCount(Math.Max(1, hosts.Count(static each => each.Stop is null)));
-        int copies = Math.Min(state.ReplicationFactor, hosts.Length);
 
         List<(ShardId, ReplicaId)> held = [];
         List<ShardId> missing = [];
         foreach ((ShardId shard, GroupInfo group) in state.Groups)
         {
             RaftMember[] kept = [.. group.Replicas.Where(replica => IsKept(group, replica))];
-            bool isShort = shard == ShardId.Metadata ? kept.Length < votes : isAllowed && kept.Length < copies;
+            bool isShort = shard == ShardId.Metadata ? kept.Length < votes
+                : isAllowed && kept.Length < state.ReplicasWanted(state.FindShard(shard)!, hosts);
             if (RaftMember.Find(kept, node, static (each, host) => host.Has(each)) is { } own)
                 held.Add((shard, own.Replica));
             else if ((isHost && isShort) || (group.Change is { Kind: MemberChange.Add } change && node.Has(change.Replica)))

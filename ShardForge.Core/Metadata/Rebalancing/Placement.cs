@@ -27,10 +27,21 @@ internal static class Placement
         return count % 2 == 0 ? count - 1 : count;
     }
 
+    /// <summary>The replication factor of one shard. All SQL needs the catalog's, so it gets that of the metadata group (R272).</summary>
+    /// <param name="slots">The shard's slots.</param>
+    /// <param name="factor">The cluster's replication factor. One below the default asks for no fault tolerance, and is kept.</param>
+    /// <param name="hostCount">The number of nodes that may hold replicas of shards.</param>
+    /// <param name="featureLevel">The cluster's feature level.</param>
+    public static int FactorOf(SlotRange slots, int factor, int hostCount, int featureLevel) =>
+        slots.Contains(Slot.OfCatalog) && factor >= DefaultReplicationFactor && featureLevel >= FeatureLevels.CatalogReplicas
+            ? Math.Max(factor, MetadataReplicaCount(hostCount)) : factor;
+
     /// <param name="nodeIds">The distinct node ids, in ordinal order.</param>
     /// <param name="shardCount">The number of shards, at least 1.</param>
     /// <param name="replicationFactor">The replicas of each shard, from 1 to the number of nodes.</param>
-    public static PlacementPlan Place(IReadOnlyList<string> nodeIds, int shardCount, int replicationFactor)
+    /// <param name="featureLevel">The level at which the cluster begins.</param>
+    public static PlacementPlan Place(
+        IReadOnlyList<string> nodeIds, int shardCount, int replicationFactor, int featureLevel = FeatureLevels.First)
     {
         Invariant.Require(shardCount is >= 1 and <= Slot.Count);
         Invariant.Require(replicationFactor >= 1 && replicationFactor <= nodeIds.Count);
@@ -45,9 +56,9 @@ internal static class Placement
         ShardInfo[] shards = new ShardInfo[shardCount];
         for (int i = 0; i < shardCount; i++)
         {
-            RaftMember[] replicas = new RaftMember[replicationFactor];
+            RaftMember[] replicas = new RaftMember[FactorOf(SlotRange.Part(i, shardCount), replicationFactor, nodeIds.Count, featureLevel)];
             int leader = 0, leaderNode = -1;
-            for (int j = 0; j < replicationFactor; j++, position = (position + 1) % nodeIds.Count)
+            for (int j = 0; j < replicas.Length; j++, position = (position + 1) % nodeIds.Count)
             {
                 replicas[j] = new(new ReplicaId(nextReplicaId++), nodeIds[position]);
                 if (leaderNode < 0 || leaders[position] < leaders[leaderNode])

@@ -24,7 +24,7 @@ namespace ShardForge.Metadata.Rebalancing;
 /// <para>The shards of a home are exempt from (5). Where the zones leave a choice, they take the nodes of the home's first shard, their
 /// <em>anchor</em> (<see cref="HomeLayout"/>).</para>
 /// <para>A shard's target is the replication factor, limited by the number of nodes. The metadata group's is min(5, nodes), rounded down to
-/// an odd number (R41).</para>
+/// an odd number (R41), and the catalog's shard gets at least as many (R272).</para>
 /// <para>A step is planned only if a majority is reachable both before and after it. Adding a reachable member or removing an unreachable
 /// one always preserves a majority. Removing a reachable member may not, and then waits until the others return or are removed.</para>
 /// </remarks>
@@ -131,7 +131,10 @@ internal static class PlacementPlanner
     private static int WantedReplicas(ClusterState state, ShardId shard, GroupInfo group, Loads loads)
     {
         if (shard != ShardId.Metadata)
-            return Math.Min(state.ReplicationFactor, loads.ActiveCount);
+        {
+            int factor = Placement.FactorOf(state.FindShard(shard)!.Slots, state.ReplicationFactor, loads.HostCount, state.FeatureLevel);
+            return Math.Min(factor, loads.ActiveCount);
+        }
 
         // Five votes become three when only three nodes may have one. Below three, a vote leaves only for a replacement.
         bool awaitsReplacement = group.Replicas.Any(replica => loads.Find(replica.NodeId) is { IsActive: true, MayVote: false });
@@ -295,6 +298,8 @@ internal static class PlacementPlanner
         public int ActiveCount => _nodes.Values.Count(static node => node.IsActive);
 
         public int VoterCount => _nodes.Values.Count(static node => node is { IsActive: true, MayVote: true });
+
+        public int HostCount => _nodes.Values.Count(static node => node is { IsActive: true, MayVote: true, IsExcluded: false });
 
         public NodeLoad? Find(string nodeId) => _nodes.GetValueOrDefault(nodeId);
 

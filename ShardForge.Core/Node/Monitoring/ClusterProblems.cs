@@ -28,7 +28,7 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
         List<HealthProblem> reported = CollectReported(state);
         return
         [
-            .. FindOfNodes(state, reported), .. reported, .. FindLeaderless(leaderless), .. FindOfReplicas(state, reported),
+            .. FindOfNodes(state, reported), .. reported, .. FindLeaderless(state, leaderless), .. FindOfReplicas(state, reported),
             .. FindOfPlacement(state), .. FindOfHolds(state), .. upgrade.FindProblems(state),
         ];
     }
@@ -99,6 +99,11 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
                     $"Node {id} is connected but does not report its health, so its problems are unknown.",
                     "Check its CPU load and its log, and restart it if it hangs.");
             }
+            else if (!core.IsThisNode(id) && peers.Of(id) is null)
+            {
+                yield return HealthProblem.Degraded(HealthProblemKinds.NodeSilent, id,
+                    $"Node {id} has just connected, and has not reported its health yet.", "Stop no other node until it has.");
+            }
 
             if (node.IsLeaving)
             {
@@ -124,17 +129,23 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
         return failures.Length > 0 ? $": {string.Join(' ', failures)}" : ".";
     }
 
-    private IEnumerable<HealthProblem> FindLeaderless(IReadOnlyList<int> leaderless)
+    // A load balancer takes an unhealthy node's clients away, which helps only if it can serve nobody or another node does better (R273).
+    private IEnumerable<HealthProblem> FindLeaderless(ClusterState state, IReadOnlyList<int> leaderless)
     {
-        foreach (IGrouping<bool, int> kind in leaderless.GroupBy(static shard => shard == ShardId.Metadata.Value))
+        foreach (IGrouping<(bool IsMetadata, bool IsUnhealthy), int> kind in leaderless.GroupBy(Classify))
         {
             int[] shards = [.. kind];
-            string effect = kind.Key ? "Without one, no write gets a timestamp." : "Without one, no key of a shard can be read or written.";
+            string effect = kind.Key.IsMetadata ? "Without one, no write gets a timestamp."
+                : "Without one, no key of a shard can be read or written.";
             yield return HealthProblem.Unhealthy(HealthProblemKinds.NoLeader, node: null,
                 $"{ProblemText.Subject(shards, "has", "have")} no leader that node {core.NodeId} knows of. {effect}",
                 "An election takes about a second. If this lasts, bring back a majority of the replicas.") with
-            { Shards = shards };
+            { Shards = shards, Severity = kind.Key.IsUnhealthy ? ClusterHealth.Unhealthy : ClusterHealth.Degraded };
         }
+
+        (bool IsMetadata, bool IsUnhealthy) Classify(int id) => id == ShardId.Metadata.Value ? (true, true)
+            : (false, state.FindShard(new ShardId(id)) is { } shard
+                && (shard.Slots.Contains(Slot.OfCatalog) || links.IsReachedByOthers(state, shard.Group)));
     }
 
     private IEnumerable<HealthProblem> FindOfReplicas(ClusterState state, List<HealthProblem> reported)
@@ -145,8 +156,9 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
         Dictionary<string, ulong> firstReplicaOn = state.Nodes.Where(node => !node.IsRemoved && core.IsReachable(node.NodeId))
             .ToDictionary(static node => node.NodeId, static node => node.FirstReplica.Value, StringComparer.Ordinal);
         HashSet<string> unlisted = NodeListing.FindUnlisted(state, core.IsReachable);
-        int hosts = state.Nodes.Count(node => node.IsActive && state.MayHoldReplicas(node) && !unlisted.Contains(node.NodeId));
-        int wanted = Math.Min(state.ReplicationFactor, hosts), fewest = wanted;
+        NodeInfo[] hosts = [.. state.Nodes.Where(node => node.IsActive && state.MayHoldReplicas(node) && !unlisted.Contains(node.NodeId))];
+        (int Working, int Wanted) fewest = (int.MaxValue, 0);
+        ClusterHealth ofRefusals = ClusterHealth.Degraded;
         List<int> underReplicated = [], refusing = [];
         foreach (ShardInfo shard in state.Shards)
         {
@@ -158,11 +170,18 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
                 withoutRoom += full.Contains(replica.NodeId) ? 1 : 0;
             }
 
-            fewest = Math.Min(fewest, working);
+            int wanted = state.ReplicasWanted(shard, hosts);
             if (working < wanted)
+            {
                 underReplicated.Add(shard.Shard.Value);
+                fewest = working < fewest.Working ? (working, wanted) : fewest;
+            }
+
             if (withoutRoom > (shard.Group.Replicas.Count - 1) / 2)
+            {
                 refusing.Add(shard.Shard.Value);
+                ofRefusals = shard.Slots.Contains(Slot.OfCatalog) ? ClusterHealth.Unhealthy : ofRefusals;
+            }
         }
 
         if (refusing.Count > 0)
@@ -170,13 +189,14 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
             yield return HealthProblem.Unhealthy(HealthProblemKinds.WritesRefused, node: null,
                 $"{ProblemText.Subject(refusing, "refuses", "refuse")} writes, because no majority of replicas has disk space.",
                 "Free space on the full disks. Reads still work, and deletes may.") with
-            { Shards = refusing };
+            { Shards = refusing, Severity = ofRefusals };
         }
 
         if (underReplicated.Count > 0)
         {
             yield return HealthProblem.Degraded(HealthProblemKinds.TooFewReplicas, node: null,
-                $"{ProblemText.Subject(underReplicated, "has", "have")} too few working replicas: as few as {fewest} of {wanted}.",
+                $"{ProblemText.Subject(underReplicated, "has", "have")} too few working replicas: "
+                + $"as few as {fewest.Working} of {fewest.Wanted}.",
                 "Bring back the nodes or replicas that are down, or remove them so that other nodes take their place. "
                 + "`shardforge tasks` shows the replicas that are being built.") with
             { Shards = underReplicated };

@@ -29,8 +29,16 @@ internal sealed class LinkHealth(NodeCore core, OpenReplicas replicas, Router ro
     private IEnumerable<string> Others => core.Metadata.Current?.NodesExcept(core.NodeId).Select(static node => node.NodeId) ?? [];
 
     /// <summary>Whether this node reaches a majority of the metadata group, directly or through a third node.</summary>
-    public bool ReachesMajority(ClusterState state) =>
-        PlacementPlanner.HasMajority(state, state.MetadataGroup.Replicas, node => core.IsReachable(node) || FindRelayTo(node) is not null);
+    public bool ReachesMajority(ClusterState state) => ReachesMajority(state, state.MetadataGroup);
+
+    /// <summary>Whether this node reaches a majority of a group, directly or through a third node.</summary>
+    public bool ReachesMajority(ClusterState state, GroupInfo group) =>
+        PlacementPlanner.HasMajority(state, group.Replicas, node => core.IsReachable(node) || FindRelayTo(node) is not null);
+
+    /// <summary>Whether a group may have a leader that only other nodes reach.</summary>
+    public bool IsReachedByOthers(ClusterState state, GroupInfo group) =>
+        group.Replicas.Any(replica => IsLongUnheard(replica.NodeId) && FindRelayTo(replica.NodeId) is not null)
+        && ReachesMajority(state, group);
 
     /// <summary>Whether a node has sound links to this one, and to all that this one has sound links to.</summary>
     public bool IsAsWellLinked(string nodeId) => core.IsThisNode(nodeId) || (core.Network.IsSound(nodeId)
@@ -51,7 +59,7 @@ internal sealed class LinkHealth(NodeCore core, OpenReplicas replicas, Router ro
 
     public IEnumerable<HealthProblem> FindProblems() =>
         from node in Others
-        where !core.Network.IsConnected(node) && Stopwatch.GetElapsedTime(core.Network.LastHeard(node)) > s_reportLag
+        where IsLongUnheard(node)
         let relay = FindRelayTo(node)
         where relay is not null
         select HealthProblem.Degraded(HealthProblemKinds.LinkDown, core.NodeId,
@@ -96,6 +104,9 @@ internal sealed class LinkHealth(NodeCore core, OpenReplicas replicas, Router ro
 
         ValueTask<ShardResponse> PingAsync() => router.ReadAsync(new PingRequest(), (_, map) => map.Find(shard), deadline);
     }
+
+    private bool IsLongUnheard(string node) =>
+        !core.IsReachable(node) && Stopwatch.GetElapsedTime(core.Network.LastHeard(node)) > s_reportLag;
 
     private string? FindRelayTo(string node) =>
         Others.FirstOrDefault(other => peers.Of(other)?.BadLinks?.Contains(node, StringComparer.Ordinal) == false);

@@ -57,6 +57,7 @@ internal sealed class NodeMonitor
             () => core.Metadata.Current is not { } state || _links.ReachesMajority(state),
             () => core.Live.OperationTimeout, core.Stopping);
         core.Network.PeerStateChanged += (_, _) => _majority.Review();
+        core.Network.PeerStateChanged += Peers.OnLink;
     }
 
     /// <summary>The library's version, without the commit.</summary>
@@ -79,6 +80,13 @@ internal sealed class NodeMonitor
     /// <summary>Whether the disk of this node is full, or that of a connected node as of its last report.</summary>
     public bool IsAnyDiskFull => _disk.IsFull || _core.Metadata.State.Nodes.Any(node =>
         Peers.Of(node.NodeId)?.Problems.Any(static problem => problem.Kind == HealthProblemKinds.DiskFull) == true);
+
+    /// <summary>Gives a node that has just started a moment to catch up and to hear the others, so that its first status is calm.</summary>
+    public async Task SettleAsync(CancellationToken cancellationToken)
+    {
+        await CatchUp.SettleAsync(cancellationToken).ConfigureAwait(false);
+        await Peers.AwaitFirstReportsAsync(cancellationToken).ConfigureAwait(false);
+    }
 
     /// <summary>Runs a round every second of real time, until the node stops.</summary>
     public Task RunAsync()
@@ -109,7 +117,11 @@ internal sealed class NodeMonitor
     /// <summary>Reports this node's health from memory.</summary>
     public NodeHealthReport GetHealth()
     {
-        IReadOnlyList<HealthProblem> problems = _core.Metadata.Current is { } state ? Own.Find(state) : [];
+        IReadOnlyList<HealthProblem> problems = _core.Metadata.Current is { } state ? Own.Find(state) :
+        [
+            HealthProblem.Degraded(HealthProblemKinds.NotMember, _core.NodeId, $"Node {_core.NodeId} is starting, and does not serve yet.",
+                "If this lasts, its own status says what it waits for."),
+        ];
         bool isDiskLow = problems.Any(static problem => problem.Kind is HealthProblemKinds.DiskLow or HealthProblemKinds.DiskFull);
         int[] leads = [.. _replicas.Groups.Where(static open => open.Value.Status.IsLeader).Select(static open => open.Key.Value)];
         return new(Version, _disk.CannotLead, leads, problems)

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using ShardForge.Admin;
 using ShardForge.Metadata;
 using ShardForge.Routing;
@@ -16,7 +17,7 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
 
     private const int NodesPerCall = 3, CallsPerPollMax = 3;
 
-    private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1);
+    private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1), s_askAgain = TimeSpan.FromMilliseconds(20);
 
     private readonly ConcurrentDictionary<string, Known> _known = new(StringComparer.Ordinal);
     private HashSet<ShardId> _unclaimed = [];           // used by the polling loop only
@@ -28,6 +29,29 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
 
     /// <summary>Whether a connected node has stopped answering.</summary>
     public bool IsSilent(string nodeId) => _known.GetValueOrDefault(nodeId)?.Misses >= MissesMax;
+
+    /// <summary>Drops the report of a node whose link is lost, and the answers on their way. The node may return as another run.</summary>
+    public void OnLink(string nodeId, bool isConnected)
+    {
+        if (!isConnected && core.Metadata.Current?.FindNode(nodeId) is not null)
+            _known[nodeId] = new Known(Report: null, Interlocked.Increment(ref _lastRound), Misses: 0);
+    }
+
+    /// <summary>Asks the connected nodes that have not reported as members yet, for about a second at most.</summary>
+    public async Task AwaitFirstReportsAsync(CancellationToken cancellationToken)
+    {
+        for (long begun = Stopwatch.GetTimestamp(); Stopwatch.GetElapsedTime(begun) < s_askLimit;)
+        {
+            long round = Interlocked.Increment(ref _lastRound);
+            await Task.WhenAll(FindUnheard().Select(node => AskAsync(node, round, cancellationToken))).ConfigureAwait(false);
+            if (!FindUnheard().Any())
+                return;
+            await Task.Delay(s_askAgain, cancellationToken).ConfigureAwait(false);
+        }
+
+        IEnumerable<string> FindUnheard() => ConnectedNodes(core.Metadata.State)
+            .Where(node => Of(node)?.Problems.Any(static problem => problem.Kind == HealthProblemKinds.NotMember) != false);
+    }
 
     /// <summary>Asks every node for its health, which it knows without I/O, and corrects the router's cache of leaders.</summary>
     /// <remarks>In a large cluster in which all is well, only every second or third call asks.</remarks>
@@ -42,22 +66,14 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
         foreach (string gone in _known.Keys.Except(nodes, StringComparer.Ordinal))
             _known.TryRemove(gone, out _);
         Dictionary<string, NodeHealthReport> answers = new(StringComparer.Ordinal);
-        foreach ((string node, NodeHealthReport? report) in await Task.WhenAll(nodes.Select(AskAsync)).ConfigureAwait(false))
+        foreach ((string node, NodeHealthReport? report) in
+            await Task.WhenAll(nodes.Select(node => AskAsync(node, round, core.Stopping))).ConfigureAwait(false))
         {
             if (report is not null)
                 answers[node] = report;
         }
 
         CorrectLeaders(state, believed, answers);
-
-        async Task<(string, NodeHealthReport?)> AskAsync(string node)
-        {
-            byte[]? answer = await AdminPeers.AskAsync(core.Network, node, AdminPeers.Encode(AdminQuestion.Health), s_askLimit,
-                core.Stopping).ConfigureAwait(false);
-            NodeHealthReport? report = AdminPeers.TryRead(answer, AdminJson.Default.NodeHealthReport);
-            Learn(node, report, round);
-            return (node, report);
-        }
     }
 
     /// <summary>Asks every node for its full report, for which it measures its disk. Nodes that do not answer are left out.</summary>
@@ -83,6 +99,15 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
         }
 
         return reports;
+    }
+
+    private async Task<(string, NodeHealthReport?)> AskAsync(string node, long round, CancellationToken cancellationToken)
+    {
+        byte[]? answer = await AdminPeers.AskAsync(core.Network, node, AdminPeers.Encode(AdminQuestion.Health), s_askLimit,
+            cancellationToken).ConfigureAwait(false);
+        NodeHealthReport? report = AdminPeers.TryRead(answer, AdminJson.Default.NodeHealthReport);
+        Learn(node, report, round);
+        return (node, report);
     }
 
     private bool IsAllWell(ClusterState state) => state.NodesExcept(core.NodeId).All(node => core.Network.IsSound(node.NodeId)

@@ -49,7 +49,7 @@ internal sealed partial class ListenerContext(
 
     public ClientLogin Login { get; } = new(options, engine);
 
-    /// <summary>Whether every shard has had a leader since the node was opened. Waits for a while if not.</summary>
+    /// <summary>Whether the node has reached the oracle and the catalog since it was opened. Waits for a while if not.</summary>
     /// <exception cref="ConfigurationException">The cluster refuses this node, so waiting cannot help.</exception>
     public async ValueTask<bool> IsReadyAsync(CancellationToken cancellationToken)
     {

@@ -52,8 +52,11 @@ internal sealed class Homes(TransactionContext context, bool colocates)
     }
 
     /// <summary>Returns the slots of a shard that the fewest databases share, on the node that leads the fewest.</summary>
-    /// <remarks>Databases that are created at the same time do not see each other, so their numbers break the tie.</remarks>
-    private static SlotRange Choose(ShardMap map, uint number, IEnumerable<SlotRange> taken)
+    /// <remarks>
+    /// A shard without a majority is the last choice, and that of the catalog the one before it (R272). Databases that are created at the
+    /// same time do not see each other, so their numbers break the tie.
+    /// </remarks>
+    private SlotRange Choose(ShardMap map, uint number, IEnumerable<SlotRange> taken)
     {
         Dictionary<ShardId, int> ofShards = [];
         Dictionary<string, int> ofLeaders = new(StringComparer.Ordinal);
@@ -67,7 +70,8 @@ internal sealed class Homes(TransactionContext context, bool colocates)
 
         // A route lists the shard's preferred leader first.
         ShardRoute[] best = [.. map.Shards.Where(shard => HasRoom(map, shard))
-            .GroupBy(shard => (ofShards.GetValueOrDefault(shard.Shard), ofLeaders.GetValueOrDefault(shard.Nodes[0])))
+            .GroupBy(shard => (!context.Router.IsLinkedToMajority(shard), shard.Slots.Contains(SystemTables.Slot),
+                ofShards.GetValueOrDefault(shard.Shard), ofLeaders.GetValueOrDefault(shard.Nodes[0])))
             .MinBy(static equal => equal.Key)!];
         return best[Slot.OfPartitionKey(BitConverter.GetBytes(number)).Value % best.Length].Slots;
     }

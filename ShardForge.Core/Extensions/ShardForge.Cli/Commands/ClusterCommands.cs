@@ -37,7 +37,11 @@ internal static class ClusterCommands
             return status.Health switch
             {
                 ClusterHealth.Healthy => ExitCode.Done,
-                ClusterHealth.Degraded => ExitCode.Difference,
+
+                // The node serves the other shards, but some data cannot be read or written.
+                ClusterHealth.Degraded when !status.ProblemDetails.Any(
+                    static problem => problem.Kind is HealthProblemKinds.NoLeader or HealthProblemKinds.WritesRefused) =>
+                    ExitCode.Difference,
                 _ => ExitCode.Failed,
             };
         });
