@@ -11,7 +11,7 @@ internal sealed record Plan
     private static readonly (Setup Setup, string[] Workloads, string Fault)[] s_setups =
     [
         (Setup.Cold, ["shelves"], "store"), (Setup.Disks, [], "lost-disk"), (Setup.Shared, [], "second-process"),
-        (Setup.Upgrade, [], "finish"), (Setup.Encrypted, [], "purge"),
+        (Setup.Upgrade, [], "finish"), (Setup.Encrypted, [], "purge"), (Setup.Tenants, ["homes"], "lost-shard"),
     ];
 
     // A copy of a data directory is complete for only a day, and needs an operator who deletes a marker. So cold storage goes only with
@@ -91,6 +91,7 @@ internal sealed record Plan
         // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
         bool isOperated = Deck.Deal([true, false, false], turn)[0], isGentle = !isOperated && dice.OneIn(7);
         int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(4) ? dice.Pick(1, 1, 4, 5) : 3;
+        bool hasTenants = chosen.HasFlag(Setup.Tenants);
         (string Name, int Weight, string[] Faults)[] all = [.. Workload.All.Select(static each => (each.Name, each.Weight, each.Faults))];
         (string Name, int Weight, string[] Faults)[] workloads =
         [
@@ -100,11 +101,11 @@ internal sealed record Plan
         bool isAimed = !isGentle && !isOperated && !dice.OneIn(3);
         return new()
         {
-            StorageNodes = nodes,
+            StorageNodes = hasTenants ? 5 : nodes,
             ClientNodes = dice.Pick(0, 0, 0, 1, 1, 2),
             UsesList = dice.OneIn(2),
-            Shards = dice.Pick(1, 2, 2, 3, 3, 4),
-            ReplicationFactor = nodes == 5 && dice.OneIn(2) ? 5 : null,
+            Shards = hasTenants ? 4 : dice.Pick(1, 2, 2, 3, 3, 4),
+            ReplicationFactor = nodes == 5 && !hasTenants && dice.OneIn(2) ? 5 : null,
             Colocates = dice.OneIn(2),
             MixesEngines = dice.OneIn(6),
             // A purge waits for the history window.

@@ -11,7 +11,9 @@ using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Writes;
 using ShardForge.Routing;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Tables;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Commits;
 using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Tests.Simulation;
@@ -24,6 +26,9 @@ internal static class KnownBugs
     {
         ["LostLocks"] = [nameof(IgnoreEndedLease), nameof(MissEndOfLease)],
         ["R04EndlessLease"] = [nameof(IgnoreClock)],
+        ["R47NoEpoch"] = [nameof(WriteNoEpoch)],
+        ["R47FenceOutsideHome"] = [nameof(FenceInAnyShard), nameof(ValidateOneCopy)],
+        ["R47FenceInOneRound"] = [nameof(FenceInAnyShard)],
         ["R101LeaseAtCommit"] = [nameof(IgnoreEndedLease)],
         ["R115LateWrites"] = [nameof(ForgetAbandonedWrite)],
         ["UnconfirmedLeader"] = [nameof(TrustAnyRound)],
@@ -72,6 +77,19 @@ internal static class KnownBugs
                 property.SetValue(rules, !isBack);
         }
     }
+
+    /// <summary>DDL writes no epoch key.</summary>
+    [Hook(typeof(TableEpoch), nameof(TableEpoch.PartsIn))]
+    public static IEnumerable<int> WriteNoEpoch(SlotRange slots) => [];
+
+    /// <summary>A writer takes the epoch key of any shard for a copy of its fence, as 0.6.0 did.</summary>
+    [Hook(typeof(TableEpoch), nameof(TableEpoch.FenceOf))]
+    public static ShardFence FenceInAnyShard(List<TableStorage> tables) => slots =>
+        [.. tables.Select(table => (ReadOnlyMemory<byte>)table.EpochKeyOf(TableEpoch.PartsIn(slots).First()))];
+
+    /// <summary>A writer validates only the copy in the shard of its first key. With the hook above, that may be any.</summary>
+    [Hook(typeof(ClientTransaction), "HasCopyBesideEach")]
+    public static bool ValidateOneCopy(ShardFence fence, KeyWrite[] writes, ShardMap map) => false;
 
     /// <summary>A leader commits a transaction whose lock lease has ended.</summary>
     [Hook(typeof(WriteEvaluation), "MayFixUnderLease")]

@@ -88,6 +88,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("old-settings", Lane.Operator, 1, Mistakes.StartWithOldSettingsAsync),
         new("stray", Lane.Operator, 1, Mistakes.RunStrayAsync),
         new("lost-node", Lane.Lasting, 2, LastingFaults.LoseNodeAsync),
+        new("lost-shard", Lane.Lasting, 0, LastingFaults.LoseShardAsync),
         new("long-snapshot", Lane.Lasting, 1, SnapshotFaults.OutliveAsync),
         new("lost-link", Lane.Lasting, 1, LastingFaults.LoseLinkAsync),
         new("diverge", Lane.Decay, 1, Decay.DivergeAsync),

@@ -1,3 +1,5 @@
+using ShardForge.Metadata;
+
 namespace ShardForge.Tests.Simulation;
 
 /// <summary>Faults that the cluster must outlive. A stall that ends when the missing node returns would pass under any other.</summary>
@@ -10,6 +12,40 @@ internal static class LastingFaults
         using IDisposable fault = nemesis.Begin(Effects.Outage, $"The rest must serve while {lost.Name} is {(isCutOff ? "cut " : "")}off");
         using (isCutOff ? Cut(nemesis, (from, to) => from == lost.Host || to == lost.Host) : lost.CutPower())
             await nemesis.UntilServingAsync([.. nemesis.World.Serving.Except([lost])]);
+    }
+
+    /// <summary>Takes the majority of a shard away under load. The databases whose shards are whole must go on, with their DDL.</summary>
+    public static async Task LoseShardAsync(Nemesis nemesis)
+    {
+        World world = nemesis.World;
+        await nemesis.AimAsync();
+        if (await world.Members[0].CallAsync(static node => Task.FromResult(node.Db?.Node.ClusterState)) is not
+            { FeatureLevel: >= FeatureLevels.HomeEpochs } state)
+            return;
+        Machine[][] pairs =
+            [.. world.Members.SelectMany((one, at) => world.Members.Skip(at + 1).Select(other => new[] { one, other })).Where(IsContained)];
+        if (pairs.Length == 0)
+            return;
+        Machine[] lost = nemesis.Dice.Pick(pairs);
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"The rest must serve while {lost[0].Name} and {lost[1].Name} are off");
+        using IDisposable first = lost[0].CutPower(), second = lost[1].CutPower();
+        await nemesis.LastAsync();
+        foreach (Machine machine in nemesis.Dice.Some(world.Serving.Except(lost), 2))
+        {
+            await World.UntilAsync($"{machine.Name} serves the databases whose shards are whole", () => machine.CallAsync(
+                node => node.Db is { } db ? HomeWorkload.ServeAsync(db, IsUpWithout(lost), machine.Name)
+                    : Task.FromResult<string?>("it is closed"),
+                World.RecoveryLimit, "it does not answer"));
+        }
+
+        await world.UntilReadyAsync(world.Serving.Except(lost));
+
+        bool IsContained(Machine[] pair) => state.Groups.All(static each => each.Group.Change is null)
+            && HomeWorkload.IsWhole(state, state.MetadataGroup, IsUpWithout(pair))
+            && state.Shards.Where(shard => !HomeWorkload.IsWhole(state, shard.Group, IsUpWithout(pair))).ToArray() is [_, ..] stopped
+            && !stopped.Any(static shard => shard.Slots.Contains(Slot.OfCatalog));
+
+        static Func<string, bool> IsUpWithout(Machine[] pair) => node => !pair.Any(each => each.Name == node.Split('.')[0]);
     }
 
     public static async Task LoseLinkAsync(Nemesis nemesis)

@@ -31,12 +31,20 @@ internal static class CommitInvariants
     public static ValueTask<Timestamp> CommitAsync(ShardCommit commit, TimeSpan limit, CancellationToken cancellationToken)
     {
         CommitSpec spec = SpecOf(commit);
+
+        // A commit of system rows is explicit even if it has nothing to validate (R270).
+        if (!spec.HasReads && Invariants.Apply)
+            Invariants.Store[spec.Id].IsValidated = true;
         ValueTask<Timestamp> running = HookAttribute.Original(commit).RunAsync(limit, cancellationToken);
-        return !spec.HasReads || spec.Start is not { } start ? running : Invariants.ThenAsync(running, at =>
+        return (!spec.HasReads && spec.Fence is null) || spec.Start is not { } start ? running : Invariants.ThenAsync(running, at =>
         {
             StoreModel store = Invariants.Store;
             foreach ((int i, ReadOnlyMemory<byte> key) in spec.ReadKeys.Index())
                 store.Reads.NoteValidation(store[key.Span], i < spec.ReadSince.Length ? spec.ReadSince[i] : start, at);
+
+            // No epoch has begun up to the commit timestamp, although each shard has validated only up to its own (R47).
+            foreach (ReadOnlyMemory<byte> key in spec.Fence?.Invoke(SlotRange.All) ?? [])
+                store.Reads.NoteValidation(store[key.Span], start, at);
             foreach (PlacedRange read in spec.ReadRanges)
             {
                 PlacedRange range = read with { Keys = StoreModel.Copy(read.Keys) };
@@ -46,7 +54,7 @@ internal static class CommitInvariants
     }
 
     [Hook(typeof(StagedOutcomes), nameof(StagedOutcomes.TellAsync), Kind = HookKind.Observes)]
-    public static void TellOutcome(object outcomes, OperationId id, Timestamp commit)
+    public static void TellOutcome(object outcomes, OperationId id, Timestamp commit, StagedReach? reach)
     {
         if (Invariants.Apply && !commit.IsZero)
             s_committed.Add(id);
@@ -54,7 +62,7 @@ internal static class CommitInvariants
 
     // A shard that asks later would take the missing key for a rollback (R88).
     [Hook(typeof(StagedOutcomes), nameof(StagedOutcomes.ForgetAsync), Kind = HookKind.Observes)]
-    public static void ForgetOutcome(object outcomes, OperationId id)
+    public static void ForgetOutcome(object outcomes, OperationId id, StagedReach? reach)
     {
         foreach ((_, ShardId shard) in s_undecided.Where(each => each.Id == id && s_committed.Contains(id)))
             Invariants.Fail($"deletes the outcome key of {id}, although shard {shard} has not heard of its commit (R88)");

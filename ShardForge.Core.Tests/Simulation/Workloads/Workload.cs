@@ -45,6 +45,7 @@ internal abstract class Workload
         ("loads", 3, ["crash", "split", "interrupt"], static dice => new LoadWorkload(dice)),
         ("catalog", 4, ["crash", "check"], static dice => new CatalogWorkload(dice)),
         ("scripts", 4, ["crash", "interrupt"], static dice => new ScriptWorkload(dice)),
+        ("homes", 1, ["stall", "split"], static _ => new HomeWorkload()),
         ("engine", 0, [], static dice => new EngineWorkload(dice)),
         ("chains", 0, [], static dice => new ChainWorkload(dice)),
     ];
