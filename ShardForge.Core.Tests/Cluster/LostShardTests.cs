@@ -18,7 +18,7 @@ public sealed class LostShardTests
 
     private ShardForgeTestCluster _cluster = null!;
     private DatabaseOverview _whole = null!, _lost = null!;
-    private ShardForgeConnection _migration = null!, _notifier = null!;
+    private ShardForgeConnection _migration = null!, _notifier = null!, _holder = null!;
 
     [OneTimeSetUp]
     public async Task LoseShardAsync()
@@ -37,6 +37,8 @@ public sealed class LostShardTests
         (_migration, _notifier) = (await OpenAsync(_lost), await OpenAsync(_lost));
         await _migration.RunAsync("begin; create table notes (id int); insert into notes values (1)");
         await _notifier.RunAsync("begin; insert into orders (total) values (0); notify jobs");
+        _holder = await _cluster[4].Sql.ForDatabase(_whole.Name).OpenConnectionAsync();
+        await _holder.RunAsync("select pg_advisory_lock(7)");
 
         await _cluster.KillAsync(3);
         await _cluster.KillAsync(4);
@@ -48,6 +50,7 @@ public sealed class LostShardTests
     {
         await _migration.DisposeAsync();
         await _notifier.DisposeAsync();
+        await _holder.DisposeAsync();
         await _cluster.DisposeAsync();
     }
 
@@ -95,6 +98,9 @@ public sealed class LostShardTests
         Assert.That(waiting.Select(static commit => commit.IsCompleted), Is.All.False);
         Assert.That(await Task.WhenAll(waiting), Is.All.EqualTo("57P03"));
     }
+
+    [Test]
+    public async Task R71_The_advisory_lock_of_a_dead_node_is_freed() => await RunAsync(_whole, "select pg_advisory_xact_lock(7)");
 
     [Test]
     public async Task An_error_begins_with_the_shard_that_has_no_majority()

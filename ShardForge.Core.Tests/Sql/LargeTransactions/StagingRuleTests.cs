@@ -341,7 +341,8 @@ public sealed class StagingRuleTests
         await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
         await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; update t set v = 1");
         await large.StageAsync();
-        await cluster[0].Staging().DecideAsync(large.Session.Transaction.Store!.Transaction.Id);
+        ClientTransaction transaction = large.Session.Transaction.Store!.Transaction;
+        await cluster[0].Staging().DecideAsync(transaction.Id, transaction.Staging.Reach);
 
         Assert.That(await large.RunAsync(next).StateAsync(), Is.EqualTo("40001"));
         Assert.That(await cluster[0].RunAsync(Sum), Is.EqualTo("40|0"));
@@ -356,7 +357,7 @@ public sealed class StagingRuleTests
         Task<Action> stopped = cluster[0].StopAtAsync(StagedPhase.Prepared);
         Task commits = large.RunAsync("commit");
         Action goOn = await stopped;
-        await cluster[0].Staging().DecideAsync(transaction.Id);
+        await cluster[0].Staging().DecideAsync(transaction.Id, transaction.Staging.Reach);
         goOn();
 
         Assert.That(await commits.StateAsync(), Is.EqualTo("40001"));

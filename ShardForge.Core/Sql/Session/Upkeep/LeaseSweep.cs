@@ -23,14 +23,15 @@ internal sealed class LeaseSweep(SqlEngine engine)
 
     // The number of rounds for which each lease's counter has been unchanged, or null if this node did not sweep in the last round.
     private Dictionary<LeaseRow, int>? _seen;
-    private Task _dropping = Task.CompletedTask, _keepingSlots = Task.CompletedTask;
+    private Task _dropping = Task.CompletedTask, _keepingSlots = Task.CompletedTask, _removing = Task.CompletedTask;
+    private volatile bool _isRemovalDue;
 
     /// <summary>Sweeps once per round until the node stops.</summary>
     public async Task RunAsync()
     {
         RecurringTask task = new(TaskName, () => engine.Leases.Round, RunRoundAsync) { OnFailure = _ => _seen = null };
         await _client.Context.Tasks.RepeatAsync(task, _stopping).ConfigureAwait(false);
-        await Task.WhenAll(_dropping, _keepingSlots, engine.Leases.DrainAsync()).ConfigureAwait(false);
+        await Task.WhenAll(_dropping, _keepingSlots, _removing, engine.Leases.DrainAsync()).ConfigureAwait(false);
     }
 
     private async Task RunRoundAsync()
@@ -57,12 +58,27 @@ internal sealed class LeaseSweep(SqlEngine engine)
                 await LeaseRows.EndAsync(_client, row.Id, row.Count, _stopping).ConfigureAwait(false);
         }
 
+        // Advisory locks may be in a lost shard, and dropping a schema may wait for locks. So both run while leases keep expiring.
         if (hasEnded)
-            await engine.AdvisoryLocks.RemoveEndedAsync(_stopping).ConfigureAwait(false);
-
-        // Dropping a schema may wait for locks, so it runs in the background while leases keep expiring.
+            _isRemovalDue = true;
+        if (_removing.IsCompleted && _isRemovalDue)
+            _removing = RemoveLocksAsync();
         if (_dropping.IsCompleted)
-            _dropping = DropAsync(leases.Count == 0 ? position : null);
+            _dropping = DropAsync(leases.Count == 0 && _removing.IsCompleted && !_isRemovalDue ? position : null);
+    }
+
+    private async Task RemoveLocksAsync()
+    {
+        _isRemovalDue = false;
+        try
+        {
+            await engine.AdvisoryLocks.RemoveEndedAsync(_stopping).ConfigureAwait(false);
+        }
+        catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
+        {
+            // Meanwhile, whoever asks for one of these locks removes its ended holders.
+            _isRemovalDue = true;
+        }
     }
 
     private async Task DropAsync(ShardPosition? withoutLeases)
