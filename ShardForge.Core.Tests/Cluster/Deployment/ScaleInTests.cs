@@ -50,7 +50,7 @@ public sealed class ScaleInTests
         await copies.StopAsync(4);
         await copies[5].UntilProblemAsync(HealthProblemKinds.NodeGone);
         await copies.StopAsync(5);
-        Assert.That(copies.Log.Errors, Has.Some.Match("1080: Node n5 .* down: shard 2, shard 5. Start this node"));
+        Assert.That(copies.Log.Errors, Has.Some.Match("1080: Node n5 .* down: shard 3. Start this node"));
 
         await copies.StartAsync(hurried, 5);
         await copies.WriteAndVerifyAsync();
