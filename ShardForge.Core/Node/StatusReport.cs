@@ -48,9 +48,12 @@ internal sealed class StatusReport(
     private string? DescribeMinority(ClusterState state, ShardId shard, GroupInfo group)
     {
         string[] gone = [.. group.Replicas.Select(static replica => replica.NodeId).Where(node => !core.IsReachable(node))];
-        return gone.Length == 0 || clusterProblems.Links.ReachesMajority(state, group) ? null
-            : $"{ProblemText.Subject([shard.Value], "has", "have")} no majority, because {gone.Length} of its {group.Replicas.Count} "
-                + $"replicas cannot be reached: {string.Join(", ", gone.Order(StringComparer.Ordinal))}.";
+        if (gone.Length == 0 || clusterProblems.Links.ReachesMajority(state, group))
+            return null;
+        string why = Describe([.. FindCauses()
+            .Where(problem => problem.Kind == HealthProblemKinds.NodeGone && gone.Contains(problem.Node, StringComparer.Ordinal))]);
+        return $"{ProblemText.Subject([shard.Value], "has", "have")} no majority, because {gone.Length} of its {group.Replicas.Count} "
+            + $"replicas cannot be reached: {string.Join(", ", gone.Order(StringComparer.Ordinal))}. {why}".TrimEnd();
     }
 
     private static string Describe(HealthProblem[] problems) =>
