@@ -12,11 +12,12 @@ internal sealed class OutboxEvents
     private readonly SortedDictionary<ulong, (ulong Position, string? Event)[]> _commits = [];
     private readonly HashSet<ulong> _positions = [];
 
-    /// <summary>Returns statements that send two rows with random keys, a message and another row, and delete the rows.</summary>
-    public static string StatementsOf(int transaction, Func<int> key) =>
-        $"insert into outbox values ({key()}, 'e{transaction}.0'), ({key()}, 'e{transaction}.1'); "
+    /// <summary>Returns statements that send two rows with random keys, a message and another row, and remove the rows.</summary>
+    public static string StatementsOf(int transaction, Func<int> key, bool truncates) =>
+        $"insert into outbox values ({key()}, 'e{transaction}.0'), ({key()}, 'e{transaction}.1'); {(truncates ? "truncate outbox; " : "")}"
         + $"select pg_logical_emit_message(true, 'outbox', 'e{transaction}.2'); insert into outbox values ({key()}, 'e{transaction}.3'); "
-        + $"delete from outbox where what like 'e{transaction}.%'; insert into sent values ({transaction})";
+        + (truncates ? "truncate outbox" : $"delete from outbox where what like 'e{transaction}.%'")
+        + $"; insert into sent values ({transaction})";
 
     /// <summary>Returns the transactions whose events have come with a commit below a position.</summary>
     public IEnumerable<string> TransactionsBelow(ulong position) => _commits.Where(each => each.Key < position)
@@ -43,7 +44,8 @@ internal sealed class OutboxEvents
                 changes.Clear();
             }
 
-            return isEvent || (kind == 'D' && relation == outbox);
+            return isEvent || (kind == 'D' && relation == outbox)
+                || (kind == 'T' && BinaryPrimitives.ReadUInt32BigEndian(message.AsSpan(^sizeof(uint))) == outbox);
         };
     }
 

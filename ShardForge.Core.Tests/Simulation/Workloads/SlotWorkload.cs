@@ -30,8 +30,12 @@ internal sealed class SlotWorkload(Dice dice) : Workload
             partition by range (id); create table names_0 partition of names for values from (0) to (3);
             create table names_1 partition of names default
             """;
+        string outbox = !_hasPartitions ? "" : """
+            partition by range (id); create table outbox_0 partition of outbox for values from (0) to (500);
+            create table outbox_1 partition of outbox default
+            """;
         await sql.QueryAsync($"""
-            {Names} {layout}; create table sent (n int); create table outbox (id int, what text, primary key (id, what));
+            {Names} {layout}; create table sent (n int); create table outbox (id int, what text, primary key (id, what)) {outbox};
             create publication p for table names, outbox with (publish_via_partition_root)
             """);
         await sql.QueryAsync("select slot_name from pg_create_logical_replication_slot('s', 'pgoutput')");
@@ -86,11 +90,11 @@ internal sealed class SlotWorkload(Dice dice) : Workload
             $"update names set body = repeat('{dice.Letters(1)}', {client.Dice.Pick(1, 1, 17_000)}) where id = {pair[0]}; {upsert}");
         string text = client.Dice.OneIn(5) ? AnyDdl(write, upsert) : write;
         if (client.Dice.OneIn(3) && !text.StartsWith("vacuum", StringComparison.Ordinal))
-            text += $"; {OutboxEvents.StatementsOf(_outboxCount++, () => client.Dice.Between(0, 999))}";
+            text += $"; {OutboxEvents.StatementsOf(_outboxCount++, () => client.Dice.Between(0, 999), client.Dice.OneIn(8))}";
         return client.SqlAsync($"runs {text}", Kind, sql => sql.QueryAsync(text));
     }
 
-    // Writes to a table that their transaction rewrites or publishes arrive as their net effect.
+    // Writes to a table that their transaction publishes arrive as their net effect.
     private string AnyDdl(string write, string upsert)
     {
         string move = $"alter table {(_hasPartitions ? "names_0" : "names")} set (colocation = {dice.OneIn(2)})";
@@ -98,7 +102,7 @@ internal sealed class SlotWorkload(Dice dice) : Workload
         string identity = _hasPartitions ? "truncate names_0"
             : $"alter table names replica identity {dice.Pick("default", "full", "using index names_name_key")}";
         return dice.Pick($"truncate names; {upsert}", $"{write}; truncate names; {upsert}", "vacuum full names", move, $"{write}; {move}",
-            rewrite, $"{write}; {rewrite}", identity, $"{identity}; {write}",
+            rewrite, $"{write}; {rewrite}", identity, $"{identity}; {write}", $"{upsert}; {identity}; {write}",
             $"lock table names; alter publication p drop table names; {upsert}; {write}; alter publication p add table names");
     }
 
