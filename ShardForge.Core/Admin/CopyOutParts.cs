@@ -14,7 +14,7 @@ internal sealed class CopyOutParts : ICopyChannel
     private readonly ArrayBufferWriter<byte> _rows = new();
 
     /// <summary>Returns all parts, until <see cref="PassOnAsync"/> has ended or failed.</summary>
-    public IAsyncEnumerable<SqlPart> ReadAsync() => _parts.Reader.ReadAllAsync(CancellationToken.None);
+    public IAsyncEnumerable<SqlPart> ReadPartsAsync() => _parts.Reader.ReadAllAsync(CancellationToken.None);
 
     /// <summary>Runs the statements whose COPY writes to this channel.</summary>
     public async Task PassOnAsync(IAsyncEnumerable<SqlPart> parts, CancellationToken cancellationToken)

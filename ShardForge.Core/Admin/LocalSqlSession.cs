@@ -101,7 +101,7 @@ internal sealed class LocalSqlSession(SqlSession session) : IAdminSqlSession
         Task running = output.PassOnAsync(RunAsync(text, abandoned.Token), abandoned.Token);
         try
         {
-            await foreach (SqlPart part in output.ReadAsync().ConfigureAwait(false))
+            await foreach (SqlPart part in output.ReadPartsAsync().ConfigureAwait(false))
                 yield return part;
             await running.ConfigureAwait(false);
         }

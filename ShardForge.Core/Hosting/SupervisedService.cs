@@ -30,8 +30,10 @@ internal abstract partial class SupervisedService(IServiceProvider provider, str
         Node = provider.GetRequiredService<ShardForgeCluster>();
 
         // The work must not join a TransactionScope in which the host is started. The base class starts it with Task.Run.
-        using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
-        return base.StartAsync(cancellationToken);
+        Task starting;
+        using (AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow())
+            starting = base.StartAsync(cancellationToken);
+        return starting;
     }
 
     public override async Task StopAsync(CancellationToken cancellationToken)

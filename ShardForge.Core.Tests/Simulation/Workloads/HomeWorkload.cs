@@ -35,7 +35,7 @@ internal sealed class HomeWorkload : Workload
                 ClusterState state = db.Node.ClusterState;
                 if (!s_databases.Contains(database.Name) || !database.Shards.All(id => IsWhole(state, state.FindGroup(new(id))!, isUp)))
                     continue;
-                await using ISqlSession sql = new AdoSession(await db.Sql.ForDatabase(database.Name).OpenConnectionAsync());
+                await using ISqlSession sql = new AdoSession(await db.Sql.ForDatabase(database.Name).OpenConnectionAsync(token));
                 await sql.QueryAsync($"listen served; create table if not exists {table} (n int, note text)");
                 await sql.QueryAsync($"lock table {table}; insert into {table} select i, repeat('x', 200) from generate_series(1, 40) i");
                 await sql.QueryAsync($"create index on {table} (n); notify served");
@@ -57,7 +57,7 @@ internal sealed class HomeWorkload : Workload
         {
             if (await sql.NumberAsync("select 1 from pg_database where datname = $1", name) is null)
                 await sql.QueryAsync($"create database {name} colocation true");
-            await using ISqlSession home = new AdoSession(await db.Sql.ForDatabase(name).OpenConnectionAsync());
+            await using ISqlSession home = new AdoSession(await db.Sql.ForDatabase(name).OpenConnectionAsync(token));
             await home.QueryAsync("""
                 create table if not exists items (id int primary key, n int);
                 create table if not exists wide (id uuid primary key) with (colocation = false)
@@ -70,7 +70,7 @@ internal sealed class HomeWorkload : Workload
         List<string?[]> stored = [];
         foreach (string name in s_databases)
         {
-            await using ISqlSession home = new AdoSession(await db.Sql.ForDatabase(name).OpenConnectionAsync());
+            await using ISqlSession home = new AdoSession(await db.Sql.ForDatabase(name).OpenConnectionAsync(token));
             stored.AddRange(await home.QueryAsync("select id from items"));
         }
 
@@ -81,9 +81,10 @@ internal sealed class HomeWorkload : Workload
     {
         string name = client.Dice.Pick(s_databases);
         string statement = client.Dice.Pick("create index if not exists by_n on items (n)", "drop index if exists by_n");
-        return client.CallAsync($"runs {statement} in {name}", BesideDdl, async _ =>
+        return client.CallAsync($"runs {statement} in {name}", BesideDdl, async token =>
         {
-            await using ISqlSession sql = new AdoSession(await client.Db.Sql.ForDatabase(name).OpenConnectionAsync(), isImpatient: true);
+            await using ISqlSession sql =
+                new AdoSession(await client.Db.Sql.ForDatabase(name).OpenConnectionAsync(token), isImpatient: true);
             await sql.QueryAsync(statement);
         });
     }
@@ -91,20 +92,21 @@ internal sealed class HomeWorkload : Workload
     private async Task WriteAsync(Client client)
     {
         (int id, string name, string beside) = (_items.Add(), client.Dice.Pick(s_databases), client.Dice.Pick(s_beside));
-        _items[id] = await client.CallAsync($"inserts item {id} in {name}, with {beside}", BesideDdl, async _ =>
+        _items[id] = await client.CallAsync($"inserts item {id} in {name}, with {beside}", BesideDdl, async token =>
         {
-            ShardForgeConnection connection = await client.Db.Sql.ForDatabase(name).OpenConnectionAsync();
+            ShardForgeConnection connection = await client.Db.Sql.ForDatabase(name).OpenConnectionAsync(token);
             await using ISqlSession sql = new AdoSession(connection, isImpatient: true);
             await sql.RunAsync(new("begin"), new("insert into items values ($1, $1)", id), new(beside));
             connection.Session.TableLocks.ReleaseSince(mark: 0);
-            await Task.Delay(client.Dice.AnyScale(1, 1_000));
+            await Task.Delay(client.Dice.AnyScale(1, 1_000), CancellationToken.None);
             await sql.QueryAsync("commit");
         });
         if (_items[id] != Outcome.Done)
             return;
-        await client.CallAsync($"looks up item {id}", BesideDdl, async _ =>
+        await client.CallAsync($"looks up item {id}", BesideDdl, async token =>
         {
-            await using ISqlSession sql = new AdoSession(await client.Db.Sql.ForDatabase(name).OpenConnectionAsync(), isImpatient: true);
+            await using ISqlSession sql =
+                new AdoSession(await client.Db.Sql.ForDatabase(name).OpenConnectionAsync(token), isImpatient: true);
             await sql.QueryAsync("set enable_seqscan = off");
             if (await sql.NumberAsync("select id from items where n = $1", id) != id)
                 Report.Fail($"Item {id} of {name} is committed, but is missing from the index by_n.");
