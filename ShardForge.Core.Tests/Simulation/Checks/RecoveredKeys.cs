@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using ShardForge.Admin;
 using ShardForge.Admin.Recovery;
 using ShardForge.Mvcc;
+using ShardForge.Replication.Staging;
 
 namespace ShardForge.Tests.Simulation;
 
@@ -28,6 +29,8 @@ internal static class RecoveredKeys
             .ToDictionary(static each => Invariants.Store[each.Key], static each => KeyModel.HashOf(each.Value));
         HashSet<OperationId> committed =
             [.. shards.All.SelectMany(CutOf(recovery).CommittedLocksOf).Select(static each => each.Value.Lock.Transaction)];
+        Dictionary<SurvivingShard, List<StagedTransaction>> staged =
+            shards.All.ToDictionary(static shard => shard, static shard => StagedTransactions.Read(shard.Engine));
         Dictionary<(OperationId, Timestamp), (KeyModel Key, bool IsPresent)> parts = [];
         foreach (KeyModel key in Invariants.Store.Keys.Where(IsChecked))
         {
@@ -41,6 +44,10 @@ internal static class RecoveredKeys
             if (held is { IsExplicit: false } && !key.HasVersionOf(held.Transaction) && committed.Contains(held.Transaction))
                 continue;
             Timestamp closed = held is null ? shard.Closed : Timestamp.Earlier(shard.Closed, held.MinimumCommit.Previous);
+
+            // Prepared staged writes count as locks too (R87).
+            closed = staged[shard].Where(each => each.Phase == StagedPhase.Prepared && each.Covers(key.Bytes))
+                .Aggregate(closed, static (earliest, each) => Timestamp.Earlier(earliest, each.Commit.Previous));
             KeyModel.Version least = key.VersionAt(Timestamp.Earlier(at, Timestamp.Later(closed, applied)));
             KeyModel.Version[] possible = [least, .. key.Versions.Where(each => each.Commit > least.Commit && each.Commit <= at)];
             ulong? value = found.TryGetValue(key, out ulong hash) ? hash : null;
