@@ -162,6 +162,24 @@ public sealed class HostConnectionStringTests
     }
 
     [Test]
+    public async Task An_application_whose_string_has_gone_missing_does_not_start_on_the_default_database()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 1, ShardCount = 1 });
+        Assert.That(await LogInAsync("Host=old;Username=app;Password=secret;Database=shop"), Is.EqualTo("app shop"));
+        await Assert.ThatAsync(() => LogInAsync(""), HasState("28000").And.Message.Contains("\"Username=app;Database=shop\""));
+        await Assert.ThatAsync(() => LogInAsync("unused"), HasState("28000"));
+        Assert.That(await LogInAsync("Username=app;Database=shop"), Is.EqualTo("app shop"));
+        Assert.That(await LogInAsync("Username=postgres"), Is.EqualTo("shardforge postgres"));
+        Assert.That(await LogInAsync(""), Is.EqualTo("shardforge postgres"));
+
+        async Task<object?> LogInAsync(string replaced)
+        {
+            using IHost host = CreateOn(cluster[0], replaced);
+            return await QueryAsync(StringOf(host), "select user || ' ' || current_database()");
+        }
+    }
+
+    [Test]
     public async Task Three_copies_create_the_database_and_its_role_at_once()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();

@@ -83,7 +83,10 @@ internal static class FeatureLevels
     /// <summary>Purges that erase the copies of rows too (R264). It is enough that all nodes support this.</summary>
     public const int PurgedCopies = Release07;
 
-    /// <summary>A stored mark: no host of a cluster that was formed at this level has replaced the database of its string.</summary>
+    /// <summary>
+    /// Stored notes: the role and the database of each host's string, and that no host of a cluster that was formed at this level has
+    /// replaced them.
+    /// </summary>
     public const int KeptConnectionStrings = Release07;
 
     /// <summary>Records and outcome keys of large transactions that name the slots which they have reached (R123).</summary>

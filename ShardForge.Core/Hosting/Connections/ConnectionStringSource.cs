@@ -14,6 +14,12 @@ internal sealed class ConnectionStringSource(HostedDatabase host, string name, s
     /// <summary>Whether the call has named the database, so that the one of the replaced string does not count.</summary>
     public bool IsDatabaseGiven => database is not null;
 
+    /// <summary>Whether the other sources have no string, or only a placeholder.</summary>
+    public bool IsMissing => FindReplaced().AsSpan().IndexOfAny('=', '/') < 0;
+
+    /// <summary>The name under which the cluster remembers the role and the database that the string had last.</summary>
+    public string NoteName => $"login/{host.Application}/{name}";
+
     public HostedLogin Login => field ??= ReadLogin();
 
     public string Key { get; } = ConfigurationPath.Combine(Section, name);
@@ -69,7 +75,7 @@ internal sealed class ConnectionStringSource(HostedDatabase host, string name, s
         catch (ArgumentException error)
         {
             throw new ConfigurationException(Key, $"{Key} is malformed, so its role and its database are not known: {error.Message} "
-                + "Correct it, or remove it to be the superuser in the default database.", error);
+                + "Correct it, or write Username=postgres to be the superuser in the default database.", error);
         }
     }
 }

@@ -1,5 +1,6 @@
 using System.Data.Common;
 using System.Diagnostics;
+using System.Text;
 using System.Transactions;
 using ShardForge.Backup.Restore;
 using ShardForge.Metadata;
@@ -7,6 +8,7 @@ using ShardForge.Sql;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgWire;
 using ShardForge.Sql.Syntax;
+using ShardForge.Transactions;
 
 namespace ShardForge.Hosting.Connections;
 
@@ -14,6 +16,8 @@ namespace ShardForge.Hosting.Connections;
 /// <remarks>
 /// Version 0.6 led every string to the default database as the superuser. An application of that version would now start on a new, empty
 /// database, so a database is not created beside tables that may be such an application's (<see cref="DefaultDatabaseNote"/>).
+/// <para>An application whose string has gone missing would do the opposite, and start as the superuser on an empty default database. So
+/// a note keeps the role and the database of each string, as a connection string in UTF-8.</para>
 /// </remarks>
 internal sealed class DatabaseSetup(ShardForgeCluster node, CancellationToken cancellationToken)
 {
@@ -52,6 +56,8 @@ internal sealed class DatabaseSetup(ShardForgeCluster node, CancellationToken ca
 
         foreach (HostedLogin login in sources.Select(static source => source.Login).Where(static login => login.Database is not null))
             await CreateAsync(login.Database!, login.Role).ConfigureAwait(false);
+        foreach (ConnectionStringSource source in sources)
+            await NoteLoginAsync(source).ConfigureAwait(false);
     });
 
     /// <summary>Refuses the start of an application of version 0.6 whose string has a role that it never needed.</summary>
@@ -123,6 +129,34 @@ internal sealed class DatabaseSetup(ShardForgeCluster node, CancellationToken ca
         catch (ShardForgeException error) when (error is not ConfigurationException)
         {
             // A full disk or a lost shard must not keep the application from its other data. The next start tries again.
+        }
+    }
+
+    private async Task NoteLoginAsync(ConnectionStringSource source)
+    {
+        if (node.Node.ClusterState.FeatureLevel < FeatureLevels.KeptConnectionStrings)
+            return;
+        try
+        {
+            SystemNotes notes = new(node.Node.Client);
+            string noted = Encoding.UTF8.GetString(await notes.ReadAsync(source.NoteName, cancellationToken).ConfigureAwait(false) ?? []);
+            string present = source.Login.Describe();
+            if (noted == present)
+                return;
+            if (!source.IsMissing)
+            {
+                await notes.ChangeAsync(source.NoteName, _ => Encoding.UTF8.GetBytes(present), cancellationToken).ConfigureAwait(false);
+            }
+            else if (noted.Length > 0 && (!source.IsDatabaseGiven || HostedLogin.Parse(noted).Role is not null))
+            {
+                throw new ConfigurationException(source.Key, $"{source.Key} is missing, so the application would lose the role and the "
+                    + $"database that it had. Set it to \"{noted}\", which needs no server or password. Only if the application is meant "
+                    + "to be the superuser, and to leave that database, set it to \"Username=postgres\".");
+            }
+        }
+        catch (ShardForgeException error) when (error is not ConfigurationException)
+        {
+            // As for the other note, the next start tries again.
         }
     }
 

@@ -45,6 +45,8 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
 
     public IConfiguration Configuration => configuration();
 
+    public string Application => environment.ApplicationName ?? "";
+
     /// <exception cref="ConfigurationException">The setting is neither true nor false.</exception>
     public bool IsEnabled =>
         Configuration[EnabledSetting] is null || new SettingsReader.Setting(Configuration.GetSection(EnabledSetting), [], []).Flag();
@@ -223,13 +225,9 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
     private string FindDirectory()
     {
         if (BuildRun.IsActive)
-            return SocketAddresses.DirectoryOf(environment.ApplicationName ?? "", cluster: null, BuildRun.Environment);
+            return SocketAddresses.DirectoryOf(Application, cluster: null, BuildRun.Environment);
         if (Configuration[DirectorySetting] is not { Length: > 0 } given)
-        {
-            return SocketAddresses.DirectoryOf(
-                environment.ApplicationName ?? "", _clusterNameInCode ?? Configuration[NameSetting], environment.EnvironmentName);
-        }
-
+            return SocketAddresses.DirectoryOf(Application, _clusterNameInCode ?? Configuration[NameSetting], environment.EnvironmentName);
         SettingText.RefuseDoubtfulPath(DirectorySetting, given, Directory.Exists);
         return Path.TrimEndingDirectorySeparator(Path.GetFullPath(given));
     }

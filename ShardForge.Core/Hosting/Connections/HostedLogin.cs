@@ -20,6 +20,9 @@ internal sealed record HostedLogin(string? Role, string? Database, string Option
         "AutoPrepareMinUsages", "NoResetOnClose", "ArrayNullabilityMode", "LoadTableComposites", "ReadBufferSize", "WriteBufferSize",
     };
 
+    /// <summary>Returns the role and the database as a connection string, which is empty for the defaults.</summary>
+    public string Describe() => new DbConnectionStringBuilder { ["Username"] = Role, ["Database"] = Database }.ConnectionString;
+
     /// <summary>Reads a string of Npgsql or a URL. A text that is neither, such as <c>TODO</c>, is a placeholder.</summary>
     /// <exception cref="ArgumentException">The text has options, but is malformed.</exception>
     public static HostedLogin Parse(string? text)
