@@ -112,6 +112,8 @@ public sealed class HostConnectionStringTests
     [TestCase("postgres://app:secret@old:5432/shop?sslmode=require", "app shop false true")]
     [TestCase("Host=old;Username=app;Database=shardforge", "app shardforge false true")]
     [TestCase("Host=old;Username=postgres;Database=shop", "shardforge shop true true")]
+    [TestCase("Host=old;Database=aspnet-Contoso.Orders.Web.Frontend-53bc9b9d-9d6a-45d4-8429-2a2761773502",
+        "shardforge aspnet-Contoso.Orders.Web.Frontend-53bc9b9d-9d6a-45d4-8429-2a27 true true")]
     [TestCase("Host=old", "shardforge postgres true true")]
     [TestCase("TODO", "shardforge postgres true true")]
     public async Task The_string_keeps_its_role_and_its_database(string replaced, string expected)

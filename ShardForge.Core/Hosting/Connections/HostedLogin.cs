@@ -1,5 +1,6 @@
 using System.Data.Common;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Hosting.Connections;
 
@@ -45,7 +46,9 @@ internal sealed record HostedLogin(string? Role, string? Database, string Option
         return Of(role, database, options.Count == 0 ? "" : $";{options.ConnectionString}");
     }
 
+    // PostgreSQL cuts long names in a login as it does in a statement.
     private static HostedLogin Of(string? role, string? database, string options) => new(
-        role is "" or SuperuserOfPostgres || role == Sql.Catalog.Security.Role.Administrator.Name ? null : role,
-        database is "" or DatabaseImage.Alias ? null : database, options);
+        role is null or "" or SuperuserOfPostgres || role == Sql.Catalog.Security.Role.Administrator.Name
+            ? null : Identifiers.Truncate(role),
+        database is null or "" or DatabaseImage.Alias ? null : Identifiers.Truncate(database), options);
 }
