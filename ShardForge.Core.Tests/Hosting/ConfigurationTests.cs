@@ -203,6 +203,8 @@ public sealed class ConfigurationTests
     [TestCase("Postgres:Host")]
     [TestCase("DataDirectory")]
     [TestCase("SHARDFORGE_POSTGRES")]
+    [TestCase("SHARDFORGE_ENABLED")]
+    [TestCase("Features:ShardForge:Enabled")]
     [TestCase("Logging:LogLevel:ShardForge")]
     public void The_applications_own_settings_are_left_alone(string key) => Assert.That(() => Beside(key), Throws.Nothing);
 

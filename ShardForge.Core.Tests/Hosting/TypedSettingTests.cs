@@ -164,6 +164,8 @@ public sealed class TypedSettingTests
     [TestCase("""{ "ShardForge": { "BackupStores": { "nas": { "Passphrase": "" } } } }""", "Passphrase is empty")]
     [TestCase("""{ "ShardForge": { "Postgres": { "AdministratorPassword": "" } } }""", "AdministratorPassword is empty")]
     [TestCase("""{ "ShardForge": { "NodeId": "n1" }, "LogDirectory": "log" }""", "LogDirectory is in the wrong place")]
+    [TestCase("""{ "ShardForge": { "NodeId": "n1" }, "Encryption": { "Passphrase": "x" } }""", "Encryption is in the wrong place")]
+    [TestCase("""{ "ShardForge": { "ShardCount": 1 }, "Postgres": { "Host": "old" }, "Limits": { "Uploads": 5 } }""", "ShardCount is 0")]
     [TestCase("""{ "ShardForge": { "StorageNodes": ["a:1"] } }""", "ShardCount is 0")]
     public async Task The_file_of_serve_has_no_empty_secret_and_no_stray_setting_and_yields_to_flags(string json, string message)
     {

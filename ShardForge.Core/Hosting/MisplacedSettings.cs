@@ -51,7 +51,8 @@ internal static class MisplacedSettings
 
     private static void Refuse(IConfigurationSection own, IConfigurationSection found, string name)
     {
-        if (!SettingsReader.Node.ContainsKey(name) || !HasOwnKeys(found, name))
+        // Applications have switches of their own, such as Features:ShardForge:Enabled.
+        if (!SettingsReader.Node.ContainsKey(name) || Is(name, nameof(ShardForgeConfig.Enabled)) || !HasOwnKeys(found, name))
             return;
         bool isThere = KeysOf(own).Contains(name, StringComparer.OrdinalIgnoreCase) && (KeysOf(own.GetSection(name)) is not [_, ..] keys
             || KeysOf(found).All(key => keys.Contains(key, StringComparer.OrdinalIgnoreCase)));

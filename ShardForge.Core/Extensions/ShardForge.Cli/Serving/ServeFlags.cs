@@ -107,7 +107,7 @@ internal sealed class ServeFlags
             if (!read.GetSection(Section).Exists())
                 throw new FormatException($"It has no section \"{Section}\".");
             string[] settings = Array.ConvertAll(typeof(ShardForgeConfig).GetProperties(), static each => each.Name);
-            return Array.Find(settings, name => read.GetSection(name).Exists()) is { } outside
+            return Array.Find(settings, name => IsStray(read.GetSection(name))) is { } outside
                 ? throw new FormatException($"{outside} is in the wrong place. Move it into the section \"{Section}\".") : read;
         }
         catch (Exception error)
@@ -116,6 +116,10 @@ internal sealed class ServeFlags
             throw new IOException($"The settings in {file} cannot be read: {error.Message}", error);
         }
     }
+
+    // The file may be an application's, with its own section Postgres or Limits. GetShardForgeConfig tells those from ours by their keys.
+    private static bool IsStray(IConfigurationSection found) => found.Value is not null || found["0"] is not null
+        || (found.Key is nameof(ShardForgeConfig.Members) or nameof(ShardForgeConfig.Labels) && found.Exists());
 
     private static Dictionary<string, string?> ReadPairs(
         Session session, Option<string?> option, string setting, Func<string, string[]> split)
