@@ -101,6 +101,7 @@ public sealed class MemoryUseTests
         await ShardForgeCluster.OpenAsync(new ShardForgeConfig
         {
             DataDirectory = folder,
+            Durable = false,
             ShardCount = 4,
             MemoryBytes = mebibytes * MiB,
             StorageEngine = engine ?? StorageEngines.Lsm(),

@@ -79,7 +79,8 @@ public sealed class DeploymentPlannerTests
             model.Step(static () => true);
         foreach ((ShardId shard, GroupInfo group) in model.Groups)
         {
-            Assert.That(group.Replicas, Has.Count.EqualTo(durable == 0 && shard == ShardId.Metadata ? 5 : 3));
+            bool isOfAll = shard == ShardId.Metadata || model.State.FindShard(shard)!.Slots.Contains(Slot.OfCatalog);
+            Assert.That(group.Replicas, Has.Count.EqualTo(durable == 0 && isOfAll ? 5 : 3));
             Assert.That(group.Replicas.Count(replica => model.State.FindNode(replica.NodeId)!.HasDisk), Is.EqualTo(Math.Min(durable, 3)));
         }
     }
