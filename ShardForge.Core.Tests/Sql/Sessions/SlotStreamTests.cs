@@ -47,6 +47,9 @@ public sealed class SlotStreamTests
         Case("A_change_has_the_columns_and_the_identity_of_its_time", Items,
             "update t set name = 'x' where id = 1; alter table t replica identity full; delete from t where id = 2; "
             + "alter table t drop name; insert into t values (4); alter table t rename to u", "U t 1|x; D t 2|b; I t 4"),
+        Case("A_materialized_view_sends_no_rows", Items,
+            "create materialized view m as select * from t // refresh materialized view m // "
+            + "create materialized view n as select * from t; delete from t where id = 1", "D t 1|"),
         Case("An_insert_into_partitions_has_the_order_of_its_rows", Parts, "insert into t values (2), (1)", "I b 2; I a 1"),
         Case("A_moved_row_stays_before_the_one_that_takes_its_key",
             "create table t (k int primary key) partition by range (k); create table a partition of t for values from (0) to (10); "

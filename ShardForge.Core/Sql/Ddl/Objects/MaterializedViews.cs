@@ -90,10 +90,13 @@ internal sealed class MaterializedViews(DdlContext context)
 
     private static async ValueTask<long> InsertRowsAsync(View view, DdlContext next)
     {
-        EvaluationContext evaluation = next.Evaluation.AsOwner(next.Catalog.Security.GetOwner(Oids.Of(view.Id)));
         CatalogImage catalog =
             await next.Store.ReadCatalogAsync(next.Schema.Session.Engine.Catalogs, onlyReads: false, next.Cancellation)
                 .ConfigureAwait(false);
+
+        // Only this catalog says that a new view's table is no ordinary one, whose rows a slot would send.
+        EvaluationContext evaluation = (next.Evaluation with { Host = next.Evaluation.Server!.With(catalog) })
+            .AsOwner(next.Catalog.Security.GetOwner(Oids.Of(view.Id)));
         PlanContext planning = new(catalog, evaluation, new ParameterTable([], names: null)) { RefreshedView = view.Id };
         StatementPlan plan = planning.BindInside(view,
             () => StatementPlan.Create(new Insert(0, new NamedTable(0, NameOf(view)), [], view.Query), planning));
