@@ -224,8 +224,9 @@ internal sealed class ExpressionBinder
     private BoundExpression BindCast(CastExpression cast, Scope scope)
     {
         BoundExpression operand = cast.Operand is ArrayConstructor { Elements.Count: > 0 } array
-            && Types.Resolve(cast.Type).Base is { IsArray: true } type
-            ? BindArray(array, type, type == SqlTypes.Interval.Array ? TypeModifier.Encode(type, cast.Type) : TypeModifier.None, scope)
+            && Types.Resolve(cast.Type) is { Base: { IsArray: true } type } declared
+            ? BindArray(array, declared,
+                type == SqlTypes.Interval.Array ? declared.ModifierOr(TypeModifier.Encode(type, cast.Type)) : TypeModifier.None, scope)
             : Bind(cast.Operand, scope);
         try
         {
@@ -538,16 +539,21 @@ internal sealed class ExpressionBinder
 
     /// <summary>Binds an array constructor under a cast. Each element is cast separately, so the elements need no common type.</summary>
     /// <remarks><paramref name="fields"/> is the modifier of an interval type, which gives a number its unit.</remarks>
-    private BoundExpression BindArray(ArrayConstructor array, SqlType type, int fields, Scope scope)
+    private BoundExpression BindArray(ArrayConstructor array, SqlType declared, int fields, Scope scope)
     {
         StackGuard.Check();
         BoundExpression[] values = [.. array.Elements.Select(element => element is ArrayConstructor { Elements.Count: > 0 } inner
-            ? BindArray(inner, type, fields, scope) : Bind(element, scope))];
-        type = CollationDerivation.Of(values.Select(static value => value.Type), array.Position).ApplyTo(type);
+            ? BindArray(inner, declared, fields, scope) : ReadParameter(Bind(element, scope)))];
+        SqlType type = CollationDerivation.Of(values.Select(static value => value.Type), array.Position).ApplyTo(declared.Base);
         SqlType part = values.Any(IsDimension) || array.Elements[0] is ArrayConstructor ? type : type.Element!;
         return Types.Fold(new ArrayValue(type, [.. values.Select(value =>
             Types.Convert(value, part, fields, CastContext.Explicit, array.Position)
                 ?? throw CastErrors.CannotCast(value.Type, part, array.Position))]));
+
+        // An untyped parameter is read as the domain of the elements, and so is not cut to its length.
+        BoundExpression ReadParameter(BoundExpression value) => value is ParameterValue && value.Type == SqlTypes.Unknown
+            && declared.Underlying.Element is { IsDomain: true, Base.IsArray: false } domain
+            ? Types.Convert(value, domain, TypeModifier.None, CastContext.Explicit, array.Position) ?? value : value;
 
         // PostgreSQL has no cast from a domain over an array to a number. Here such values are stacked.
         bool IsDimension(BoundExpression value) => value.Type.IsArray

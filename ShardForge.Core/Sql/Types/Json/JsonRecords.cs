@@ -95,20 +95,20 @@ internal static class JsonRecords
             return composite.Create(
                 ReadRow(value.ToString(), "cannot populate a row from an array or a scalar", type.Fields!, context, initial));
         if (type.Element is { } element && value is not JsonString)
-            return SqlValue.From(ToArray(value, element, context));
+            return SqlValue.From(ToArray(value, element, modifier, context));
         return type.Format.Parse(value is JsonString text && type != SqlTypes.Json ? text.Value : value.ToString(), modifier, context);
     }
 
-    private static SqlArray ToArray(JsonValue value, SqlType element, EvaluationContext context)
+    private static SqlArray ToArray(JsonValue value, SqlType element, int modifier, EvaluationContext context)
     {
         List<SqlValue> elements = [];
         List<int> lengths = [];
-        Collect(value, 0, element, lengths, elements, context);
+        Collect(value, 0, element, modifier, lengths, elements, context);
         return elements.Count == 0
             ? SqlArray.Empty(element) : new SqlArray(element, [.. lengths], [.. lengths.Select(static _ => 1)], [.. elements]);
     }
 
-    private static void Collect(JsonValue value, int depth, SqlType element, List<int> lengths, List<SqlValue> elements,
+    private static void Collect(JsonValue value, int depth, SqlType element, int modifier, List<int> lengths, List<SqlValue> elements,
         EvaluationContext context)
     {
         StackGuard.Check();
@@ -117,7 +117,7 @@ internal static class JsonRecords
         {
             if (depth == 0 || depth != lengths.Count)
                 throw new SqlException(SqlState.InvalidText, "expected JSON array");
-            elements.Add(Convert(value, element, context));
+            elements.Add(Convert(value, element, context, modifier: modifier));
             return;
         }
 
@@ -132,6 +132,6 @@ internal static class JsonRecords
         }
 
         foreach (JsonValue item in array.Items)
-            Collect(item, depth + 1, element, lengths, elements, context);
+            Collect(item, depth + 1, element, modifier, lengths, elements, context);
     }
 }
