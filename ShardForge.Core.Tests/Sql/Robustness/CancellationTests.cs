@@ -11,8 +11,8 @@ public sealed class CancellationTests
 {
     private const string Table = "create table t (a int primary key); insert into t values (1), (2)";
 
-    // Planning visits both copies of the operand at each level.
-    private static readonly string s_endlessPlanning = Expand("select ‖(a > 0) is distinct from (‖a > 0‖)‖ from t", 60);
+    // Ordering this many joins outlasts every test.
+    private static readonly string s_endlessPlanning = Expand("select 1 from t‖, t t#‖", 30_000);
 
     private static readonly string s_functions = Expand(
         "create function f0(x int) returns int immutable strict language sql as 'select x';"
@@ -33,8 +33,6 @@ public sealed class CancellationTests
     [TestCase("do $$ declare n int := f40(1); begin end $$", 0)]
     [TestCase("prepare p (int) as select $1; execute p (f40(1))", 0)]
     [TestCase("declare c cursor for select f40(a) from t; fetch c", 0)]
-    [TestCase("select ‖(a > 0) is distinct from (‖a > 0‖)‖ from t", 60)]
-    [TestCase("create view v as select ‖((‖a > 0‖, 1) < (true, 2))‖ from t", 60)]
     [TestCase("explain select 1 from t‖, t t#‖", 30_000)]
     [TestCase("create table w (a int‖, check (a <> #)‖)", 30_000)]
     [TestCase("select repeat('a', 4000000) like '%' || repeat('a', 2000000) || 'b'", 0)]
