@@ -31,6 +31,21 @@ internal sealed class LostShardCommitTests
     }
 
     [Test]
+    public async Task R270_System_rows_are_unlocked_when_a_shard_stops_answering_during_the_validation()
+    {
+        await using StubShards world = new();
+        ClientTransaction transaction = BeginWithSystemRow(world);
+        transaction.Conditions = new() { Fence = static slots => slots.Last >= InSecond ? [Row(InSecond, 9)] : null };
+        HeldStep silent = world.Hold(static call => call.Request is ValidateRequest);
+        Task commit = transaction.CommitAsync(default).AsTask();
+        await silent.Reached;
+        world.Answer = static call => call.Request is PingRequest ? Refusal : null;
+        await Assert.ThatAsync(() => commit, Throws.TypeOf<ShardUnavailableException>());
+        await world.DrainAsync();
+        Assert.That(world.ShardsOf(static each => each is WriteRequest { Step: WriteStep.Resolve, CommitAt.IsZero: true }), Has.Member(1));
+    }
+
+    [Test]
     public async Task R271_A_commit_is_rolled_back_when_a_watched_shard_stops_answering([Values] bool isValidating)
     {
         await using StubShards world = new();

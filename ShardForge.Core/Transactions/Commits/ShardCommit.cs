@@ -231,7 +231,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         try
         {
             if (Rules.R16Validates)
-                await new ReadValidation(context, spec, commit).RunAsync(attempt.Deadline).ConfigureAwait(false);
+                await ValidateAsync(commit, attempt).ConfigureAwait(false);
         }
         catch (Exception error) when (error is ShardForgeException or OperationCanceledException)
         {
@@ -253,6 +253,34 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             : throw new TransactionConflictException(
                 $"Transaction {spec.Id} took longer than its locks live and was rolled back by another that met them. "
                 + "Nothing was written.");
+    }
+
+    // The system rows are locked by now, and all databases would wait for them while the validation waits for a lost shard (R270).
+    private async ValueTask ValidateAsync(Timestamp commit, Attempt attempt)
+    {
+        ReadValidation validation = new(context, spec, commit);
+        if (!_plan.PrimaryGoesLast || spec.ShardLost.CanBeCanceled || WatchReads() is not { } watch)
+        {
+            await validation.RunAsync(attempt.Deadline).ConfigureAwait(false);
+            return;
+        }
+
+        try
+        {
+            using Deadline deadline = context.StartCallOf(spec.IsPatient, attempt.Deadline.Remaining, attempt.Stop.Token);
+            await validation.RunAsync(deadline.EndingWith(watch.Lost)).ConfigureAwait(false);
+        }
+        finally
+        {
+            watch.End();
+        }
+    }
+
+    private ShardWatch? WatchReads()
+    {
+        PartitionRule rule = context.Router.Maps.Current!.PartitionRule;
+        return ShardWatch.Start(context,
+            spec.ReadKeys.Select(key => SlotRange.Of(rule.SlotOf(key.Span))).Concat(spec.ReadRanges.Select(range => range.SlotsBy(rule))));
     }
 
     private ReadOnlyMemory<byte>[] FenceBeside(KeyWrite write) =>

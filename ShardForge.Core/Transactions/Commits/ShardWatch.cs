@@ -4,9 +4,9 @@ using ShardForge.Routing;
 
 namespace ShardForge.Transactions.Commits;
 
-/// <summary>Keeps a commit from waiting for a lost shard while it holds the catalog's version row, which all DDL needs (R271).</summary>
+/// <summary>Keeps a commit from waiting for a lost shard while it holds a system row, which other databases need (R270, R271).</summary>
 /// <remarks>
-/// The commit waits for its shards before it takes that lock. If one is lost afterwards, <see cref="Lost"/> ends the commit's waits after
+/// DDL waits for its shards before it locks the version row. If one is lost afterwards, <see cref="Lost"/> ends the commit's waits after
 /// one operation timeout. A plain timeout would also end the validation of a large table, whose shards answer all the while.
 /// </remarks>
 internal sealed class ShardWatch
@@ -27,18 +27,31 @@ internal sealed class ShardWatch
     /// <exception cref="ShardUnavailableException">A shard has not answered within the deadline.</exception>
     public static async ValueTask<ShardWatch?> StartAsync(TransactionContext context, IEnumerable<SlotRange> needed, Deadline deadline)
     {
-        ShardMap map = context.Router.Maps.Current!;
-        Slot[] slots = [.. needed.SelectMany(range => map.FindAll(range)).Where(static shard => !shard.Slots.Contains(Slot.OfCatalog))
-            .Select(static shard => new Slot(shard.Slots.First)).Distinct()];
-        if (slots.Length == 0)
+        if (Create(context, needed) is not { } watch)
             return null;
-        ShardWatch watch = new(context, slots);
         await watch.PingAsync(deadline).ConfigureAwait(false);
         context.Background.Track(watch.RunAsync());
         return watch;
     }
 
+    /// <summary>Like <see cref="StartAsync"/>, but does not wait. A watch that ends within half a second sends nothing.</summary>
+    public static ShardWatch? Start(TransactionContext context, IEnumerable<SlotRange> needed)
+    {
+        ShardWatch? watch = Create(context, needed);
+        if (watch is not null)
+            context.Background.Track(watch.RunAsync());
+        return watch;
+    }
+
     public void End() => _ended.TrySetResult();
+
+    private static ShardWatch? Create(TransactionContext context, IEnumerable<SlotRange> needed)
+    {
+        ShardMap map = context.Router.Maps.Current!;
+        Slot[] slots = [.. needed.SelectMany(range => map.FindAll(range)).Where(static shard => !shard.Slots.Contains(Slot.OfCatalog))
+            .Select(static shard => new Slot(shard.Slots.First)).Distinct()];
+        return slots.Length == 0 ? null : new ShardWatch(context, slots);
+    }
 
     private async Task RunAsync()
     {
