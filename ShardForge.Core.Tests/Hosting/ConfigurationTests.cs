@@ -188,6 +188,11 @@ public sealed class ConfigurationTests
     public void A_later_source_replaces_a_whole_array_or_one_entry(string second, string expected) =>
         Assert.That(InLayers("StorageNodes", """["p0:1", "p1:1"]""", second).StorageNodes, Is.EqualTo(expected));
 
+    [Test]
+    public void Members_that_a_later_source_cannot_remove_are_refused([Values("null", "{}", "\"\"")] string second) => Assert.That(
+        () => InLayers("Members", """{ "p0": "p0:1", "p1": "p1:1" }""", second),
+        Throws.InstanceOf<ConfigurationException>().With.Message.Contain("neither replaces the other"));
+
     [TestCase("Encryption:Passphrase")]
     [TestCase("PeerTls:CertificateFile")]
     [TestCase("Postgres:RequireTls")]

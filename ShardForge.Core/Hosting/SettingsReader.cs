@@ -329,7 +329,7 @@ internal static class SettingsReader
         /// <summary>Reads names with values from a section, or from one string such as <c>zone=a; disk=ssd</c>.</summary>
         public Dictionary<string, T> Pairs<T>(Func<string, T> parse, Func<string, string[]> split)
         {
-            if (!string.IsNullOrEmpty(section.Value) && Items().Length > 0)
+            if (Items().Length > 0 && (!string.IsNullOrEmpty(section.Value) || FindSource()?.GetChildKeys([], section.Path).Any() == false))
                 throw InTwoForms();
             if (string.IsNullOrWhiteSpace(section.Value))
                 return Children().ToDictionary(static child => child.Key, child => child.Parse(parse), StringComparer.Ordinal);
