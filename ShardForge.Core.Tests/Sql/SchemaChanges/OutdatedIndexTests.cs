@@ -121,6 +121,19 @@ public sealed class OutdatedIndexTests
         await node.AssertIndexesAgreeAsync();
     }
 
+    [TestCase("range", "from ('1') to (maxvalue)", true)]
+    [TestCase("list", "in ('1')", false)]
+    public async Task A_search_for_the_empty_jsonb_array_reads_the_range_of_older_releases(string strategy, string bounds, bool isRead)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
+        await node.RunAsync($"""
+            create table t (j jsonb) partition by {strategy} (j);
+            create table former partition of t for values {bounds}; create table present partition of t default
+            """);
+        string plan = await node.RunAsync("explain select j from t where j = '[]'");
+        Assert.That(plan.Contains("former", StringComparison.Ordinal), Is.EqualTo(isRead), plan);
+    }
+
     private static TableIndex AsOfEarlierRelease(TableIndex index) => index with { Marks = index.Marks & ~IndexMarks.Corrected };
 
     [Category("Slow")]

@@ -123,7 +123,11 @@ internal sealed class PartitionTree(PlanContext plan, TableItem root)
         plan.NoteRelation(table.Id);
         PartitionMap map = PartitionMap.Of(plan.Catalog, table.Id);
         IndexMatch key = new(ItemOf(table), table.GetPartitionKey());
-        PartitionFilter filter = FindFilter(key, key.FitsSession(plan) && !key.Layout.HasFormerResults ? conditions : []);
+
+        // Versions before 0.7 have put the empty jsonb array into the range of the other arrays.
+        bool isReliable = !key.Layout.HasFormerResults
+            && (table.Strategy != PartitionStrategy.Range || Array.TrueForAll(key.Layout.Columns, static column => column.IsInOrder));
+        PartitionFilter filter = FindFilter(key, isReliable && key.FitsSession(plan) ? conditions : []);
         bool[] marks = filter.Apply(map, seed: null, EvaluationRun.ForConstants);
         bool isLate = filter.Reads.Any(static value => !value.IsConstant);
         double count = Math.Max(marks.Count(static mark => mark), 1);
