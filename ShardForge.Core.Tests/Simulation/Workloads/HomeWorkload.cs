@@ -35,7 +35,7 @@ internal sealed class HomeWorkload : Workload
                 ClusterState state = db.Node.ClusterState;
                 if (!s_databases.Contains(database.Name) || !database.Shards.All(id => IsWhole(state, state.FindGroup(new(id))!, isUp)))
                     continue;
-                await using ISqlSession sql = new AdoSession(await db.Sql.ForDatabase(database.Name).OpenConnectionAsync(token));
+                await using ISqlSession sql = new AdoSession(await db.Sql.ForDatabase(database.Name).OpenConnectionAsync());
                 await sql.QueryAsync($"listen served; create table if not exists {table} (n int, note text)");
                 await sql.QueryAsync($"lock table {table}; insert into {table} select i, repeat('x', 200) from generate_series(1, 40) i");
                 await sql.QueryAsync($"create index on {table} (n); notify served");
@@ -57,7 +57,7 @@ internal sealed class HomeWorkload : Workload
         {
             if (await sql.NumberAsync("select 1 from pg_database where datname = $1", name) is null)
                 await sql.QueryAsync($"create database {name} colocation true");
-            await using ISqlSession home = new AdoSession(await db.Sql.ForDatabase(name).OpenConnectionAsync(token));
+            await using ISqlSession home = new AdoSession(await db.Sql.ForDatabase(name).OpenConnectionAsync());
             await home.QueryAsync("""
                 create table if not exists items (id int primary key, n int);
                 create table if not exists wide (id uuid primary key) with (colocation = false)
@@ -70,7 +70,7 @@ internal sealed class HomeWorkload : Workload
         List<string?[]> stored = [];
         foreach (string name in s_databases)
         {
-            await using ISqlSession home = new AdoSession(await db.Sql.ForDatabase(name).OpenConnectionAsync(token));
+            await using ISqlSession home = new AdoSession(await db.Sql.ForDatabase(name).OpenConnectionAsync());
             stored.AddRange(await home.QueryAsync("select id from items"));
         }
 
