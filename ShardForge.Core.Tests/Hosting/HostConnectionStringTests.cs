@@ -203,7 +203,7 @@ public sealed class HostConnectionStringTests
 
     [Test]
     public async Task An_application_of_an_older_release_never_starts_on_a_new_database(
-        [Values("upgraded", "finished", "restored")] string way)
+        [Values("upgraded", "finished", "restored", "prepared")] string way)
     {
         await StoreOldClusterAsync(way);
         using (IHost host = Create(("ConnectionStrings:Shop", "Username=app;Database=shop")).Build())
@@ -524,6 +524,8 @@ public sealed class HostConnectionStringTests
         await using ShardForgeCluster old = await ShardForgeCluster.OpenAsync(
             config with { DataDirectory = way == "restored" ? Data + "2" : Data, InitialFeatureLevel = FeatureLevels.Release06 });
         await QueryAsync(old.ConnectionString, "create table t as select 7 as n");
+        foreach (string statement in way == "prepared" ? ["create role app login", "create database shop owner app"] : (string[])[])
+            await QueryAsync(old.ConnectionString, statement);
         if (way == "finished")
             await old.Admin.FinishUpgradeAsync();
         if (way != "restored")

@@ -44,7 +44,7 @@ public sealed class ServeTests
         await File.WriteAllTextAsync(Path.Combine(_folder, "node.json"), """
             { "ShardForge": { "DataDirectory": "data", "ClusterName": "orders", "NodeId": "overridden", "ListenEndPoint": "127.0.0.1:0",
               "ClusterSecret": "only the nodes of this test know it",
-              "ShardDirectories": [], "StorageNodes": "", "Postgres": { "AdministratorPassword": "open sesame" } } }
+              "ShardDirectories": [], "LogDirectory": "", "Postgres": { "AdministratorPassword": "open sesame" } } }
             """);
         await using ToolProcess second = new(_folder, $"serve --settings node.json --node-id n1 {FreePorts} --allow-actions");
         await second.WaitUntilReadyAsync();
@@ -109,6 +109,7 @@ public sealed class ServeTests
     [TestCase("serve --data data --settings empty.json", 2, "ClusterSecret is empty")]
     [TestCase("serve --data data --tikv 0.0.0.0:2379", 64, "--tikv needs a loopback address")]
     [TestCase("serve --data data --tikv 127.0.0.1:0", 64, "pass --trust-local")]
+    [TestCase("serve --data data --settings unlisted.json", 2, "StorageNodes")]
     [TestCase("demo --data data", 64, "it takes no --data")]
     public async Task A_mistake_is_explained_without_a_stack_trace(string arguments, int code, string message)
     {
@@ -117,6 +118,7 @@ public sealed class ServeTests
         await File.WriteAllTextAsync(Path.Combine(_folder, "broken.json"), "{ \"ShardForge\": ");
         await File.WriteAllTextAsync(Path.Combine(_folder, "typo.json"), """{ "ShardForge": { "ShardCont": 4 } }""");
         await File.WriteAllTextAsync(Path.Combine(_folder, "empty.json"), """{ "ShardForge": { "ClusterSecret": "" } }""");
+        await File.WriteAllTextAsync(Path.Combine(_folder, "unlisted.json"), """{ "ShardForge": { "StorageNodes": "" } }""");
         await File.WriteAllTextAsync(
             Path.Combine(_folder, "store.json"), """{ "ShardForge": { "BackupStores": { "nas": { "Address": "/mnt/backup" } } } }""");
         await using ToolProcess tool = new(_folder, arguments.Replace("TAKEN", taken.LocalEndpoint.ToString(), StringComparison.Ordinal));

@@ -15,7 +15,7 @@ namespace ShardForge.Hosting.Connections;
 /// <summary>Creates the databases and roles that a host's connection strings name. All copies may do so at once.</summary>
 /// <remarks>
 /// Version 0.6 led every string to the default database as the superuser. An application of that version would now start on a new, empty
-/// database, so a database is not created beside tables that may be such an application's (<see cref="DefaultDatabaseNote"/>).
+/// database, so no host starts on one beside tables that may be such an application's (<see cref="DefaultDatabaseNote"/>).
 /// <para>An application whose string has gone missing would do the opposite, and start as the superuser on an empty default database. So
 /// a note keeps the role and the database of each string, as a connection string in UTF-8.</para>
 /// </remarks>
@@ -43,11 +43,11 @@ internal sealed class DatabaseSetup(ShardForgeCluster node, CancellationToken ca
         await NoteNewClusterAsync().ConfigureAwait(false);
         foreach (ConnectionStringSource source in sources)
         {
-            if (source is { IsDatabaseGiven: false, Login.Database: { } name } && !await HasDatabaseAsync(name).ConfigureAwait(false)
-                && await HasOldTablesAsync().ConfigureAwait(false))
+            if (source is { IsDatabaseGiven: false, Login.Database: { } name } && await HasOldTablesAsync().ConfigureAwait(false)
+                && !(await HasDatabaseAsync(name).ConfigureAwait(false) && await HasTablesAsync(name).ConfigureAwait(false)))
             {
                 throw new ConfigurationException(source.Key,
-                    $"{source.Key} names the database \"{name}\", which does not exist, and version 0.6 has kept this cluster's tables "
+                    $"{source.Key} names the database \"{name}\", which has no tables, and version 0.6 has kept this cluster's tables "
                     + $"in the default database. Take {(source.Login.Role is null ? "Database" : "Database and Username")} out of "
                     + $"{source.Key} to go on with them. Only if \"{name}\" is meant to be new and empty, pass database: \"{name}\" to "
                     + "AddShardForge. Nothing was created or changed.");
@@ -166,19 +166,19 @@ internal sealed class DatabaseSetup(ShardForgeCluster node, CancellationToken ca
     private async Task<bool> HasOldTablesAsync() =>
         await HasTablesAsync().ConfigureAwait(false) && await IsOldClusterAsync().ConfigureAwait(false);
 
-    private Task<bool> HasTablesAsync() => QueryAsync("select 1 from pg_catalog.pg_tables "
-        + "where schemaname <> 'information_schema' and not starts_with(schemaname, 'pg_') limit 1");
+    private Task<bool> HasTablesAsync(string? database = null) => QueryAsync("select 1 from pg_catalog.pg_tables "
+        + "where schemaname <> 'information_schema' and not starts_with(schemaname, 'pg_') limit 1", database: database);
 
     private Task<bool> HasDatabaseAsync(string name) => QueryAsync("select 1 from pg_catalog.pg_database where datname = @name", name);
 
     private Task<bool> HasRoleAsync(string name) => QueryAsync("select 1 from pg_catalog.pg_roles where rolname = @name", name);
 
     /// <returns>Whether there is a row.</returns>
-    private async Task<bool> QueryAsync(string text, string? name = null)
+    private async Task<bool> QueryAsync(string text, string? name = null, string? database = null)
     {
         // The host may be started inside a TransactionScope.
         using TransactionScope apart = new(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
-        ShardForgeCommand command = node.Sql.CreateCommand(text);
+        ShardForgeCommand command = (database is null ? node.Sql : node.Sql.ForDatabase(database)).CreateCommand(text);
         await using (command.ConfigureAwait(false))
         {
             if (name is not null)

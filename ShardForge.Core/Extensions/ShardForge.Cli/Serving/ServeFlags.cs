@@ -13,7 +13,8 @@ internal sealed class ServeFlags
 {
     private const string Section = ShardForgeConfigurationExtensions.DefaultSection;
 
-    private static readonly string[] s_protections = ["Secret", "Passphrase", "Password", "File", "Encryption", "PeerTls"];
+    private static readonly string[] s_protections =
+        ["Secret", "Passphrase", "Password", "File", "Encryption", "PeerTls", "StorageNodes"];
 
     private readonly Option<string?> _file = Text("--settings", "file", $"A JSON file with a section {Section}, as in appsettings.json.");
     private readonly Option<IPEndPoint?> _postgres =
@@ -67,7 +68,7 @@ internal sealed class ServeFlags
             settings.Where(each => !flags.Keys.Any(flag => each.Key.StartsWith($"{flag}:", StringComparison.OrdinalIgnoreCase))));
     }
 
-    // In the file, an empty string or array is the same as no value, unless the node would then run without a protection.
+    // In the file, an empty string or array is the same as no value, unless the node would then run without a protection or its peers.
     private static bool IsEmptyNone(string key) => !ConfigurationPath.GetSectionKey(key).All(char.IsAsciiDigit)
         && !Array.Exists(s_protections, end => key.EndsWith(end, StringComparison.OrdinalIgnoreCase));
 
