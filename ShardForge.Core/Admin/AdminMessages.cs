@@ -7,7 +7,10 @@ using ShardForge.Sql.Syntax;
 namespace ShardForge.Admin;
 
 /// <summary>A request from an admin client to a node.</summary>
-/// <remarks>An unknown field fails the request: an older node must not ignore a field that means "only if" or "dry run".</remarks>
+/// <remarks>
+/// An unknown field fails the request: an older node must not ignore a field that means "only if" or "dry run". So a new field is sent
+/// only if it is set.
+/// </remarks>
 [JsonUnmappedMemberHandling(JsonUnmappedMemberHandling.Disallow)]
 internal sealed record AdminRequest
 {
@@ -46,6 +49,7 @@ internal sealed record AdminRequest
     public bool Commits { get; init; }
 
     /// <summary>Whether the client of a SQL request takes the data of <c>COPY … TO STDOUT</c>. An older one would drop it.</summary>
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool TakesCopyData { get; init; }
 
     /// <summary>Whether a drain request ends the drain, so that the node may lead again, or a cancel request the session.</summary>
@@ -75,8 +79,10 @@ internal sealed record AdminRequest
     /// <summary>The passphrase of an encrypted backup. It is never logged.</summary>
     public string? Passphrase { get; init; }
 
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool Unencrypted { get; init; }
 
+    [JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingDefault)]
     public bool AcceptDifferences { get; init; }
 
     /// <summary>The name of a hold, a setting, or an archive's store.</summary>
