@@ -99,8 +99,9 @@ public sealed class ClusterSecretTests
     {
         using TempFolder folder = new();
         string directory = Path.Combine(folder, "data");
-        ShardForgeConfig config = new ConfigurationBuilder().AddCommandLine([$"--ShardForge:{setting}=127.0.0.1:7400"]).Build()
-            .GetShardForgeConfig() with { DataDirectory = directory, AllowPeersWithoutSecret = allowsPeersWithout };
+        IConfiguration settings = new ConfigurationBuilder().AddCommandLine([$"--ShardForge:{setting}=127.0.0.1:7400"]).Build();
+        ShardForgeConfig config =
+            settings.GetShardForgeConfig() with { DataDirectory = directory, AllowPeersWithoutSecret = allowsPeersWithout };
 
         Assert.That(() => ShardForgeCluster.Open(config),
             Throws.InstanceOf<ConfigurationException>().With.Message.StartWith($"ClusterSecret is not set, and {setting} needs it"));

@@ -143,8 +143,8 @@ public sealed class ScaleInTests
         await using ServiceCopies copies = new();
         await copies.StartAsync(copies.Listing(1, 2, 3), 1, 2, 3);
         await copies.WriteAndVerifyAsync();
-        await Assert.ThatAsync(() => copies.DeployAsync(copy => copies.Listing(1, 2, 3)(copy)
-            with { DataDirectory = null, Durable = false }, 3),
+        await Assert.ThatAsync(
+            () => copies.DeployAsync(copy => copies.Listing(1, 2, 3)(copy) with { DataDirectory = null, Durable = false }, 3),
             Throws.TypeOf<ConfigurationException>().With.Message.Contains("has no DataDirectory"));
 
         await copies.DeployAsync(copies.Listing(1, 2, 3), 3);

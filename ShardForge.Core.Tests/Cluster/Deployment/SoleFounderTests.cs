@@ -9,8 +9,8 @@ public sealed class SoleFounderTests
     public async Task R139_A_founder_forms_anew_once_its_former_peers_have_returned_empty()
     {
         await using ServiceCopies copies = new();
-        Func<int, ShardForgeConfig> inMemory = copy => (copy == 1 ? copies.Listening(1) : copies.Joining(2))
-            with { DataDirectory = null, Durable = false };
+        Func<int, ShardForgeConfig> inMemory = copy =>
+            (copy == 1 ? copies.Listening(1) : copies.Joining(2)) with { DataDirectory = null, Durable = false };
         await copies.StartAsync(inMemory, 1, 2);
         await copies.StopAsync(1);
         await copies.OpenAsync(inMemory, 1);

@@ -118,9 +118,8 @@ public sealed class ReplicaLifeTests
     [Test]
     public async Task R40_A_shard_of_one_slot_at_either_end_of_its_parent_keeps_its_key([Values] bool isDurable)
     {
-        await using ShardForgeCluster node =
-            await NodeParts.OpenAsync(new(), isDurable ? NodeParts.Config : NodeParts.Config
-                with { DataDirectory = null, Durable = false });
+        await using ShardForgeCluster node = await NodeParts.OpenAsync(
+            new(), isDurable ? NodeParts.Config : NodeParts.Config with { DataDirectory = null, Durable = false });
         await node.FillAsync();
         for (int key = 0; key < 4; key++)
         {

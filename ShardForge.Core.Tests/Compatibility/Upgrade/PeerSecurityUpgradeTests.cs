@@ -11,6 +11,9 @@ public sealed class PeerSecurityUpgradeTests
     private const string Secret = MixedCluster.Secret;
     private static readonly string[] s_nodes = ["n1", "n2", "n3"];
 
+    // A section without any setting would be refused.
+    private static readonly object s_neither = new { ShardCount = 4 };
+
     [Test]
     public async Task A_cluster_with_certificates_is_upgraded_as_usual()
     {
@@ -39,7 +42,8 @@ public sealed class PeerSecurityUpgradeTests
     public async Task A_cluster_without_a_secret_gets_one()
     {
         await using MixedCluster cluster = MixedCluster.Stopped(isListed: true, s_nodes);
-        await RollAsync(cluster, new { }, new { ClusterSecret = Secret, AllowPeersWithoutSecret = true }, new { ClusterSecret = Secret });
+        await RollAsync(cluster, s_neither,
+            new { ClusterSecret = Secret, AllowPeersWithoutSecret = true }, new { ClusterSecret = Secret });
     }
 
     [Test]
@@ -55,7 +59,7 @@ public sealed class PeerSecurityUpgradeTests
     public async Task A_node_with_neither_a_secret_nor_certificates_refuses_to_start()
     {
         await using MixedCluster cluster = MixedCluster.Stopped(isListed: true, "n1");
-        cluster.Configure("n1", new { });
+        cluster.Configure("n1", s_neither);
         await cluster.RestartAsync("n1", Build.Previous);
         await cluster.StopAsync("n1");
         Dictionary<string, string> before = DirectoryFingerprint.Take(cluster.DirectoryOf("n1"));

@@ -94,6 +94,6 @@ public sealed class ListenerSecurityTests
 
     private static ShardForgeConfig Read(params string[] settings) => new ConfigurationBuilder()
         .AddCommandLine([.. settings.Concat(["EndPoint=127.0.0.1:0", "TrustLocal=true"])
-            .Select(static each => $"--ShardForge:Postgres:{each}")])
-        .Build().GetShardForgeConfig() with { Durable = false };
+            .Select(static each => $"--ShardForge:Postgres:{each}"), "--ShardForge:Durable=false"])
+        .Build().GetShardForgeConfig();
 }
