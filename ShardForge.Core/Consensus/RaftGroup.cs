@@ -239,7 +239,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
     internal ReplicaLog? FindSingleMemberLog(Term term) =>
         Leader.In(term) is { LeadsAlone: true, AcceptsProposals: true } && !IsStopped ? Log.Stored as ReplicaLog : null;
 
-    public bool HasLease(Term term) => (!ReadConfirmation.IsOn || Members.View.IsAlone) && Leader.HasLease(term);
+    public bool HasLease(Term term) => Leader.HasLease(term);
 
     public ValueTask<LogIndex?> ConfirmLeadershipAsync(Term term, CancellationToken cancellationToken) =>
         Leader.ConfirmAsync(term, cancellationToken);

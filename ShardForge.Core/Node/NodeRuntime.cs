@@ -466,7 +466,7 @@ internal sealed class NodeRuntime
 
         return state =>
         {
-            bool mayLease = state.Nodes.Count > 1 && !ReadConfirmation.IsOn;
+            bool mayLease = state.Nodes.Count > 1;
             lease.Enable(mayLease);
             tables.Leases.Enable(mayLease && state.HistoryWindow >= TableLeases.HistoryWindowMin);
         };

@@ -286,7 +286,7 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     {
         // Choose the timestamp first and check the lease afterwards. A leader without a lease closes nothing (R13).
         Timestamp closing = Behind(Timestamps.LastKnown, Options.ClosedLag);
-        bool mayClose = ReadConfirmation.IsOn || Core.Group!.HasLease(leader.Term);
+        bool mayClose = Core.Group!.HasLease(leader.Term);
         round = [];
         lingering = null;
         closed = default;
