@@ -203,7 +203,7 @@ public sealed class HostConnectionStringTests
 
     [Test]
     public async Task An_application_of_an_older_release_never_starts_on_a_new_database(
-        [Values("upgraded", "finished", "restored", "prepared")] string way)
+        [Values("upgraded", "finished", "restored", "recovered", "prepared")] string way)
     {
         await StoreOldClusterAsync(way);
         using (IHost host = Create(("ConnectionStrings:Shop", "Username=app;Database=shop")).Build())
@@ -521,13 +521,22 @@ public sealed class HostConnectionStringTests
     private async Task StoreOldClusterAsync(string way)
     {
         ShardForgeConfig config = new() { DataDirectory = Data, ShardCount = 1 };
+        string directory = way is "restored" or "recovered" ? Data + "2" : Data;
         await using ShardForgeCluster old = await ShardForgeCluster.OpenAsync(
-            config with { DataDirectory = way == "restored" ? Data + "2" : Data, InitialFeatureLevel = FeatureLevels.Release06 });
+            config with { DataDirectory = directory, InitialFeatureLevel = FeatureLevels.Release06 });
         await QueryAsync(old.ConnectionString, "create table t as select 7 as n");
         foreach (string statement in way == "prepared" ? ["create role app login", "create database shop owner app"] : (string[])[])
             await QueryAsync(old.ConnectionString, statement);
         if (way == "finished")
             await old.Admin.FinishUpgradeAsync();
+        if (way == "recovered")
+        {
+            await old.DisposeAsync();
+            await using StoppedNode survivor = StoppedNode.Open(directory);
+            await using ShardForgeCluster recovered = await ShardForgeCluster.OpenAsync(config);
+            await (await ClusterRecovery.PlanAsync([survivor])).CopyToAsync(recovered.Admin);
+        }
+
         if (way != "restored")
             return;
         FolderObjectStore store = new(Path.Combine(_folder, "backups"));

@@ -2,6 +2,7 @@ using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using ShardForge.Backup;
+using ShardForge.Backup.Restore;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Transactions;
@@ -173,9 +174,13 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
     public Task<ArchiveStatus> StopArchiveAsync(string chain, CancellationToken cancellationToken = default) =>
         host.Archives.StopAsync(chain).WaitAsync(cancellationToken);
 
-    /// <inheritdoc cref="IAdminHost.FillAsync"/>
-    public Task<long> FillAsync(IEnumerable<ScanEntry> entries, CancellationToken cancellationToken) =>
-        host.FillAsync(entries, cancellationToken);
+    /// <summary>Writes the recovered entries of a cluster that was at a feature level. See <see cref="IAdminHost.FillAsync"/>.</summary>
+    public async Task<long> FillAsync(IEnumerable<ScanEntry> entries, int featureLevel, CancellationToken cancellationToken)
+    {
+        if (featureLevel < FeatureLevels.KeptConnectionStrings)
+            await new DefaultDatabaseNote(host.Sql.Client).MarkOldAsync(cancellationToken).ConfigureAwait(false);
+        return await host.FillAsync(entries, cancellationToken).ConfigureAwait(false);
+    }
 
     public Task DropHoldAsync(string name, CancellationToken cancellationToken = default)
     {

@@ -29,6 +29,8 @@ public sealed class ClusterRecovery
     /// <summary>The moment that is recovered, and what is missing from it.</summary>
     public RecoveryReport Report { get; }
 
+    private int FeatureLevel => _shards.All.Select(static shard => shard.Node.State.FeatureLevel).DefaultIfEmpty().Max();
+
     /// <summary>Chooses the most advanced replica of each shard, and the moment to recover. This reads all their data.</summary>
     /// <param name="survivors">All surviving data directories of one cluster.</param>
     /// <param name="assumeIdle">False to cut at a moment that every shard has reached, which can discard the last seconds even if no write
@@ -67,7 +69,7 @@ public sealed class ClusterRecovery
     /// <param name="cancellationToken">Cancels the copy. What was written so far stays, so discard that cluster.</param>
     /// <returns>The number of keys, rows and index entries that were written.</returns>
     public Task<long> CopyToAsync(IClusterAdmin cluster, CancellationToken cancellationToken = default) =>
-        cluster is ClusterAdmin admin ? admin.FillAsync(_shards.All.SelectMany(Read), cancellationToken)
+        cluster is ClusterAdmin admin ? admin.FillAsync(_shards.All.SelectMany(Read), FeatureLevel, cancellationToken)
             : throw new ArgumentException(
                 "Give the administration of a node that runs in this process. Nothing was done.", nameof(cluster));
 

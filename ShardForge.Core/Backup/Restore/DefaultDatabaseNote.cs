@@ -7,7 +7,7 @@ namespace ShardForge.Backup.Restore;
 /// </summary>
 /// <remarks><code>
 /// note "default-database"   | 0 |  a host has found that the cluster is newer, or that the database was empty
-///                           | 1 |  a backup from before level 8 was restored
+///                           | 1 |  a backup or a directory from before level 8 was restored or recovered
 /// </code></remarks>
 internal sealed class DefaultDatabaseNote(StoreClient client)
 {
