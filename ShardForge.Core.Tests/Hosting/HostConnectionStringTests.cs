@@ -110,6 +110,7 @@ public sealed class HostConnectionStringTests
     [TestCase("Host=old;Username=app;Password=secret;Database=shop", "app shop false true")]
     [TestCase("Server=old;User ID=My App;DB=My Shop", "My App My Shop false true")]
     [TestCase("postgres://app:secret@old:5432/shop?sslmode=require", "app shop false true")]
+    [TestCase("postgresql://old/other?user=My%20App&dbname=shop", "My App shop false true")]
     [TestCase("Host=old;Username=app;Database=shardforge", "app shardforge false true")]
     [TestCase("Host=old;Username=postgres;Database=shop", "shardforge shop true true")]
     [TestCase("Host=old;Database=aspnet-Contoso.Orders.Web.Frontend-53bc9b9d-9d6a-45d4-8429-2a2761773502",

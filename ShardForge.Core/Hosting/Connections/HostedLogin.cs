@@ -29,7 +29,7 @@ internal sealed record HostedLogin(string? Role, string? Database, string Option
     public static HostedLogin Parse(string? text)
     {
         if (Uri.TryCreate(text, UriKind.Absolute, out Uri? url) && url.Scheme is "postgres" or "postgresql")
-            return Of(Uri.UnescapeDataString(url.UserInfo.Split(':')[0]), Uri.UnescapeDataString(url.AbsolutePath.TrimStart('/')), "");
+            return Of(ReadPart(url, "user=", url.UserInfo.Split(':')[0]), ReadPart(url, "dbname=", url.AbsolutePath.TrimStart('/')), "");
         if (text is null || text.AsSpan().IndexOfAny('=', '@') < 0)
             return Of(role: null, database: null, "");
         DbConnectionStringBuilder options = new() { ConnectionString = text };
@@ -44,6 +44,13 @@ internal sealed record HostedLogin(string? Role, string? Database, string Option
         }
 
         return Of(role, database, options.Count == 0 ? "" : $";{options.ConnectionString}");
+    }
+
+    // As in libpq, an option in the query goes before the same part of the address.
+    private static string ReadPart(Uri url, string start, string otherwise)
+    {
+        string? option = Array.FindLast(url.Query.TrimStart('?').Split('&'), each => each.StartsWith(start, StringComparison.Ordinal));
+        return Uri.UnescapeDataString(option is null ? otherwise : option[start.Length..]);
     }
 
     // PostgreSQL cuts long names in a login as it does in a statement.
