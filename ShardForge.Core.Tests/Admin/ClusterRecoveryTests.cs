@@ -34,6 +34,11 @@ public sealed class ClusterRecoveryTests
         await RunAsync(cluster[0], "create table if not exists t (id int primary key, code int unique)");
         await RunAsync(cluster[0], "insert into t select i, i from generate_series(1, 16) i on conflict do nothing");
         await cluster[0].SplitShardAsync(1);
+
+        // The shard of the catalog is on all nodes. Its other half begins there too, and then gives up two replicas.
+        await TestData.UntilAsync(
+            () => cluster[0].GetStatus().Shards.Sum(static shard => shard.Replicas.Count) == Nodes + (5 * 3),
+            SqlCalls.Limit, "five shards have three replicas each");
         Layout layout = await SettleAsync(cluster);
         int[] both = Pairs().First(pair => layout.MissingFrom(pair).Length == 0);
         int[] few = Pairs().First(pair => layout.MissingFrom(pair).Length > 0);
