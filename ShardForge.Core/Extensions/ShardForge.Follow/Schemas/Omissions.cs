@@ -33,7 +33,7 @@ internal static class Omissions
         select 'trigger ' || tgname || ' of ' || tgrelid::regclass::text from pg_trigger where tgenabled in ('A', 'R') and not tgisinternal
         union all select 'rule ' || rulename || ' of ' || ev_class::regclass::text from pg_rewrite where ev_enabled in ('A', 'R')
         """)).ConvertAll(static name => new Omission(name,
-        $"The target's {name} is enabled for replicas, so it would act on the rows that are carried. Enable it in the ordinary way."));
+        $"The target's {name} is enabled for replicas, so it would act on the rows that are carried. Run a plain ENABLE for it."));
 
     // The columns depend on the version. The built-in provider, and libc's C with any encoding, sort by code points.
     private static async Task<string> ReadCollationAsync(Link link)
