@@ -19,6 +19,7 @@ internal sealed class Run(World world, Dice dice)
     /// <summary>Runs the seeds that a <see cref="Worker"/> sends to this process.</summary>
     public static int ServeAll()
     {
+        Cpu.Bind();
         Branches.Bind(AppContext.BaseDirectory);
         Probes.Load(AppContext.BaseDirectory);
         Probes.Bind();
@@ -36,9 +37,11 @@ internal sealed class Run(World world, Dice dice)
         {
             bool applies = method.DeclaringType!.Name switch
             {
-                nameof(RuntimeHooks) or nameof(LibraryHooks) or nameof(Neglect) => true,
+                nameof(RuntimeHooks) or nameof(LibraryHooks) => true,
+                nameof(Neglect) => options.Benchmark is null,
+                nameof(ScalingHooks) => options.Benchmark is not null,
                 nameof(SuiteHooks) or nameof(SuiteSockets) => options.IsTest,
-                _ => !options.IsTest,
+                _ => options is { IsTest: false, Benchmark: null },
             };
             if (method.DeclaringType != typeof(KnownBugs))
                 hook.Switch(method, isOn: applies && method.Name != options.WithoutHook);
@@ -60,7 +63,12 @@ internal sealed class Run(World world, Dice dice)
         Invariants.Begin();
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);
-        if (options.IsTest)
+        Cpu.Prices = options.Benchmark?.Prices;
+        if (options.Benchmark is { } benchmark)
+        {
+            ScalingRun.Execute(options, benchmark, dice);
+        }
+        else if (options.IsTest)
         {
             LimitKnobs.Choose(dice.Split(), LimitKnobs.None);
             StagedOutcomes.DefaultBufferBytes = s_stagingBytes;

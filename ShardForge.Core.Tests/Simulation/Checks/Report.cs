@@ -21,6 +21,8 @@ internal static class Report
     private static readonly TextWriter s_output = Console.Out;
     private static readonly List<Line> s_trace = [];
     private static readonly SortedDictionary<string, long> s_counts = new(StringComparer.Ordinal);
+    private static readonly Dictionary<string, string> s_figures = new(StringComparer.Ordinal);
+    private static (TimeSpan Now, TimeSpan Cpu) s_phase;
     private static RunOptions s_options = null!;
     private static string s_plan = "";
     private static string? s_problem;
@@ -48,6 +50,8 @@ internal static class Report
         (s_options, s_plan, s_problem) = (options, plan, null);
         s_trace.Clear();
         s_counts.Clear();
+        s_figures.Clear();
+        s_phase = (default, Environment.CpuUsage.TotalTime);
         Scheduler.EventLog = options.EventFile.Length == 0 ? null : new StreamWriter(options.EventFile);
     }
 
@@ -59,6 +63,19 @@ internal static class Report
         s_trace.Add(new(Scheduler.Now, who ?? Scheduler.Current.Process.Name, text));
 
     public static void Count(string what) => s_counts[what] = s_counts.GetValueOrDefault(what) + 1;
+
+    public static void Figure(string name, string value) => s_figures[name] = value;
+
+    /// <summary>Notes the simulated time and the real CPU time that a part of the run has taken.</summary>
+    public static void Phase(string ended)
+    {
+        using Outside outside = new();
+        (TimeSpan now, TimeSpan cpu) = (Scheduler.Now, Environment.CpuUsage.TotalTime);
+        Step($"The phase \"{ended}\" ends.");
+        Figure("phases",
+            $"{s_figures.GetValueOrDefault("phases")} {ended} {(now - s_phase.Now).TotalSeconds:0}/{(cpu - s_phase.Cpu).TotalSeconds:0}");
+        s_phase = (now, cpu);
+    }
 
     /// <summary>Fails the run if a task that nobody awaits fails.</summary>
     public static void Watch(Task task) => _ = task.ContinueWith(static failed => Fail($"{failed.Exception!.InnerException}"),
@@ -103,6 +120,8 @@ internal static class Report
         (s_counts["steps"], s_counts["milliseconds"]) = (Probes.Passes, (long)Scheduler.RunningTime.TotalMilliseconds);
         foreach ((string what, long count) in s_counts)
             Console.WriteLine($"#{what}={count}");
+        foreach ((string name, string value) in s_figures)
+            Console.WriteLine($"#{name}={value}");
         Console.WriteLine($"#plan={s_plan}\n#hash={Scheduler.Hash:x16}");
         if (s_options.Bug.Length == 0)
         {
@@ -135,7 +154,7 @@ internal static class Report
             TimeSpan limit = s_options is { IsTest: true } ? s_testCpuLimit : s_bugCpuLimit;
             if (s_options is { Bug.Length: > 0 } or { IsTest: true } && Environment.CpuUsage.TotalTime - s_cpu > limit)
                 Abort($"{Endless} {limit.TotalSeconds} CPU seconds.");
-            if (seen.Events > EventsMax)
+            if (seen.Events > EventsMax && s_options is { Benchmark: null })
                 Abort($"{Endless} {EventsMax:N0} events.");
             if (Stopwatch.GetElapsedTime(seen.At) > s_batonLimit || Environment.CpuUsage.TotalTime - seen.Cpu > s_eventCpuLimit)
             {

@@ -74,15 +74,19 @@ internal static class CommandLine
             static given => Hunt(given, Mutants.Draw(given.GetValue(s_mutants), given.GetValue(s_draw)), 100)),
         Command("bugs", "Runs seeds, and then with each known bug that they reach, for ten CPU minutes.", [s_bug, s_bugCpu], static given =>
             Hunt(given, Mutants.Locate(given.GetValue(s_bug)?.Split(',') ?? KnownBugs.Names), 600)),
+        Command(new("scale", "Measures the work of each node, with a CPU for each.") { s_seeds, s_trace }, ScalingCommand.Options,
+            static given => ScalingCommand.Run(given, given.GetValue(s_seeds)!, given.GetValue(s_trace))),
     }.Parse(arguments).Invoke();
 
-    private static Command Command(string name, string description, Option[] own, Func<ParseResult, int> run)
-    {
-        Command command = new(name, description)
+    private static Command Command(string name, string description, Option[] own, Func<ParseResult, int> run) => Command(
+        new(name, description)
         {
             s_seeds, s_jobs, s_seconds, s_cpu, s_workloads, s_faults, s_setups, s_encrypted, s_knobs, s_trace, s_repeat, s_resume,
             s_coverage, s_test, s_suite, s_costs, s_variation,
-        };
+        }, own, run);
+
+    private static Command Command(Command command, Option[] own, Func<ParseResult, int> run)
+    {
         Array.ForEach(own, command.Add);
         command.SetAction(given =>
         {

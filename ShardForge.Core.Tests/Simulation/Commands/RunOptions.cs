@@ -33,6 +33,9 @@ internal sealed record RunOptions
     /// <summary>The one of the <see cref="SuiteTests"/> that runs in place of the workloads.</summary>
     public string Test { get; init; } = "";
 
+    /// <summary>The benchmark that runs in place of the workloads, or null.</summary>
+    public Benchmark? Benchmark { get; init; }
+
     /// <summary>Known bugs, or one mutant.</summary>
     public string Bug { get; init; } = "";
 

@@ -3,7 +3,7 @@ using Microsoft.Extensions.Logging;
 namespace ShardForge.Tests.Simulation;
 
 /// <summary>Puts a node's log into the trace, and has its errors judged. It is always on, so that a trace cannot change the run.</summary>
-internal sealed class NodeLog(NodeProcess node) : ILoggerFactory, ILogger
+internal sealed class NodeLog(NodeProcess? node) : ILoggerFactory, ILogger
 {
     public ILogger CreateLogger(string categoryName) => this;
 
@@ -20,7 +20,8 @@ internal sealed class NodeLog(NodeProcess node) : ILoggerFactory, ILogger
         string text = formatter(state, exception);
         Report.Detail($"logs {logLevel} {eventId.Id}: {text} {exception?.Message}");
         Events.Raise($"log event {eventId.Id}");
-        ErrorJudge.JudgeLog(node, logLevel, eventId.Id, text, exception);
+        if (node is not null)
+            ErrorJudge.JudgeLog(node, logLevel, eventId.Id, text, exception);
     }
 
     public void Dispose()

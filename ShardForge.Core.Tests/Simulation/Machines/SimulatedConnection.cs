@@ -92,6 +92,8 @@ internal sealed class SimulatedConnection(SimulatedNetwork network, SimulatedPro
     private void Send(byte[]? bytes)
     {
         Scheduler.Record("sends to", Peer.Process.Host.Index, bytes);
+        Cpu.Charge(Effort.Send);
+        Cpu.Charge(Effort.Byte, bytes?.Length ?? 0);
         TimeSpan latency = network.ChooseLatency(process.Host, Peer.Process.Host);
         Peer._arriving.Enqueue((Scheduler.Now + latency, bytes));
         Peer._arrivingBytes += bytes?.Length ?? 0;
@@ -104,6 +106,7 @@ internal sealed class SimulatedConnection(SimulatedNetwork network, SimulatedPro
     // Exactly one call is running or scheduled while packets are arriving.
     private async Task ReceiveAsync()
     {
+        Cpu.Charge(Effort.Receive);
         while (_arriving.TryPeek(out (TimeSpan Due, byte[]? Bytes) packet))
         {
             TimeSpan due = packet.Due > HeldUntil ? packet.Due : HeldUntil;
@@ -120,6 +123,7 @@ internal sealed class SimulatedConnection(SimulatedNetwork network, SimulatedPro
             else if (!_hasInputEnded)
                 await _input.Writer.WriteAsync(packet.Bytes);
             _arriving.Dequeue();
+            Cpu.Charge(Effort.Byte, packet.Bytes?.Length ?? 0);
             _arrivingBytes -= packet.Bytes?.Length ?? 0;
             if (_arrivingBytes <= WindowBytes && Peer._room is { } room)
             {

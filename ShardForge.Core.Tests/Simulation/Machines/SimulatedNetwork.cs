@@ -17,6 +17,9 @@ internal sealed class SimulatedNetwork(Dice dice)
     /// <summary>The ends of connections that their processes have not closed.</summary>
     public List<SimulatedConnection> Open { get; } = [];
 
+    /// <summary>Whether no packet is late, as a benchmark needs it.</summary>
+    public bool IsSteady { get; init; }
+
     /// <summary>The faults of links that are in force.</summary>
     public List<LinkFault> Faults { get; } = [];
 
@@ -47,7 +50,7 @@ internal sealed class SimulatedNetwork(Dice dice)
 
     public TimeSpan ChooseLatency(Host from, Host to)
     {
-        TimeSpan latency = dice.Milliseconds(0.1, dice.OneIn(50) ? 5 : 0.6);
+        TimeSpan latency = dice.Milliseconds(0.1, IsSteady ? 0.15 : dice.OneIn(50) ? 5 : 0.6);
         foreach (LinkFault fault in Faults)
         {
             if (fault.DelayMax is { } most && from != to && fault.Covers(from, to) && dice.OneIn(fault.DelaysOneIn))

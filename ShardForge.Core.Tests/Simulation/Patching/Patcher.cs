@@ -44,6 +44,8 @@ internal sealed class Patcher
             patcher.PrepareCoreLib();
         if (patcher._firstSite is not null)
             patcher.PatchLibrary(source, Path.GetDirectoryName(target)!, variant);
+        if (variant.CountsWork && WorkPatch.Assemblies.Contains(name))
+            File.WriteAllLines(WorkPatch.ListOf(Path.GetDirectoryName(target)!, name), WorkPatch.Apply(module, patcher._table));
         foreach ((MethodInfo method, HookAttribute hook) in HookAttribute.All.Where(each => each.Hook.Assembly == name))
             patcher.AddHook(method, hook);
 
@@ -130,7 +132,8 @@ internal sealed class Patcher
             .Where(file => isMeasured && Scope.Contains(file.Key)).SelectMany(static file => file)];
         Mutation[] mutations =
             variant.Mutants.Length == 0 ? [] : [.. Mutation.FindAll(measured).Where(each => variant.Mutants.Contains(each.Name))];
-        AddProbes();
+        if (!variant.CountsWork)
+            AddProbes();
 
         FieldDefinition taken = AddField(Branches.Field, _module.TypeSystem.IntPtr);
         File.WriteAllLines(Branches.ListOf(folder, name), BranchPatch.Apply(variant.NotesBranches ? measured : [], taken));

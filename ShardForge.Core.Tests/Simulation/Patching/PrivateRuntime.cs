@@ -7,14 +7,17 @@ namespace ShardForge.Tests.Simulation;
 /// <param name="Mutants">The mutants that can be switched on.</param>
 internal sealed record Variant(bool NotesBranches, string[] Mutants)
 {
-    public string Folder => Mutants.Length > 0 ? "mutants" : NotesBranches ? "coverage" : "app";
+    /// <summary>Whether instructions are counted, for a benchmark. This variant has no probes, and runs no seed with faults.</summary>
+    public bool CountsWork { get; init; }
+
+    public string Folder => CountsWork ? "scaling" : Mutants.Length > 0 ? "mutants" : NotesBranches ? "coverage" : "app";
 }
 
 /// <summary>The patched copies of the installed runtime and of this program, on which the seeds run.</summary>
 /// <remarks>
 /// <code>
-/// private/runtime                   the runtime
-/// private/app, coverage, mutants    this program and a variant of the library, with lists of what each assembly has got
+/// private/runtime                            the runtime
+/// private/app, coverage, mutants, scaling    this program and a variant of the library, with lists of what each assembly has got
 /// </code>
 /// Beside each patched file is a stamp that says what it was made from, so only what has changed is patched again.
 /// </remarks>
@@ -51,7 +54,8 @@ internal static class PrivateRuntime
     {
         string name = Path.GetFileNameWithoutExtension(source), stampFile = target + ".stamp";
         Directory.CreateDirectory(Path.GetDirectoryName(target)!);
-        if (Probes.FirstSiteOf(name) is null && HookAttribute.All.All(each => each.Hook.Assembly != name))
+        if (Probes.FirstSiteOf(name) is null && !(variant.CountsWork && WorkPatch.Assemblies.Contains(name))
+            && HookAttribute.All.All(each => each.Hook.Assembly != name))
         {
             if (File.GetLastWriteTimeUtc(target) == File.GetLastWriteTimeUtc(source))
                 return false;

@@ -220,7 +220,8 @@ internal static unsafe class RuntimeHooks
     public static int ProcessId() => 100 + Process.Host.Index;
 
     [Hook("System.Environment", "get_CpuUsage")]
-    public static Environment.ProcessCpuUsage CpuUsage() => default;
+    public static Environment.ProcessCpuUsage CpuUsage() =>
+        Unsafe.BitCast<Int128, Environment.ProcessCpuUsage>(Process.Cpu is { } cpu ? (cpu.Used + cpu.Pretended).Ticks : 0);
 
     [Hook("System.Environment", "get_WorkingSet")]
     public static long WorkingSet() => 100 * 1024 * 1024;

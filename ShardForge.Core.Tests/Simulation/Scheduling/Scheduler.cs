@@ -11,6 +11,9 @@ internal enum EventKind
     Action,
     Timer,
     Thread,
+
+    /// <summary>The process's <see cref="Cpu"/> may be free for the first event that waits for it.</summary>
+    Turn,
 }
 
 /// <summary>Something that a process is to do. It is void if its timer or thread has another version by then.</summary>
@@ -30,7 +33,7 @@ internal static class Scheduler
     private static SimulatedThread s_caller = null!;
     private static long s_sequence;
     private static int s_threadCount, s_lateOneIn;
-    private static TimeSpan s_skipped;
+    private static TimeSpan s_now, s_skipped;
 
     /// <summary>The process that directs the run. It is never paused or killed.</summary>
     public static SimulatedProcess Director { get; private set; } = null!;
@@ -38,7 +41,7 @@ internal static class Scheduler
     public static SimulatedThread Current { get; private set; } = null!;
 
     /// <summary>The world's time since the start of the run.</summary>
-    public static TimeSpan Now { get; private set; }
+    public static TimeSpan Now => s_now + Cpu.Elapsed;
 
     /// <summary>The world's time without the pauses of everything. Bounds on waits use this.</summary>
     public static TimeSpan RunningTime => Now - s_skipped;
@@ -58,7 +61,7 @@ internal static class Scheduler
     public static void Run(Dice dice, Action start)
     {
         (s_order, Randomness) = (dice.Split(), dice.Split());
-        (Now, s_skipped, s_sequence, s_threadCount, EventCount) = (default, default, 0, 0, 0);
+        (s_now, s_skipped, s_sequence, s_threadCount, EventCount) = (default, default, 0, 0, 0);
         s_lateOneIn = s_order.Pick(0, 8, 30, 100);
         s_hash.Reset();
         Current = s_caller = NewThread(Director = new("", new Host(-1)));
@@ -77,6 +80,7 @@ internal static class Scheduler
     public static void End()
     {
         SimulatedThread me = Current;
+        Cpu.EndEvent();
         s_caller.GiveBaton();
         while (true)
             me.TakeBaton();
@@ -92,10 +96,10 @@ internal static class Scheduler
         Current.Process.Host.ToWorldTime(delay) + Lag(), new(Current.Process, EventKind.Timer, timer, ++RuntimeInternals.Version(timer)));
 
     /// <summary>Lets the shortest time pass, so that a loop which reads the clock ends.</summary>
-    public static void Tick() => Now += new TimeSpan(Probes.IsInitializing ? 0 : 1);
+    public static void Tick() => s_now += new TimeSpan(Probes.IsInitializing || Cpu.Prices is not null ? 0 : 1);
 
     /// <summary>Pauses everything for a time, which costs nothing.</summary>
-    public static void Skip(TimeSpan time) => (Now, s_skipped) = (Now + time, s_skipped + time);
+    public static void Skip(TimeSpan time) => (s_now, s_skipped) = (s_now + time, s_skipped + time);
 
     public static void Record(string what, long detail, ReadOnlySpan<byte> bytes)
     {
@@ -185,7 +189,7 @@ internal static class Scheduler
     public static bool Join(Thread real, TimeSpan time) => !s_started.Exists(thread => thread.Real == real) || Wait(real, time);
 
     // Ready work waits 1 to 30 µs for a CPU. In most seeds some of it waits for milliseconds, so that a round trip can overtake it.
-    private static TimeSpan Lag() => new(s_order.Between(10, s_order.OneIn(s_lateOneIn) ? 40_000 : 300));
+    private static TimeSpan Lag() => Cpu.Prices is not null ? default : new(s_order.Between(10, s_order.OneIn(s_lateOneIn) ? 40_000 : 300));
 
     private static void Schedule(TimeSpan delay, ScheduledEvent what) => s_events.Enqueue(what, new((Now + delay).Ticks, ++s_sequence));
 
@@ -200,19 +204,22 @@ internal static class Scheduler
 
     private static SimulatedThread PickThread()
     {
+        Cpu.EndEvent();
         SuiteSockets.Poll();
         while (true)
         {
             // The queue is never empty, because the director always has a timer.
             s_events.TryDequeue(out ScheduledEvent next, out Due due);
             SimulatedProcess process = next.Process;
+            if (process.Cpu is { } cpu && !TakeTurn(cpu, due, ref next))
+                continue;
             if (process.IsDead || (next.Kind == EventKind.Timer && RuntimeInternals.Version(next.Target) != next.Version)
                 || (next.Kind == EventKind.Thread && ((SimulatedThread)next.Target).Version != next.Version))
             {
                 continue;
             }
 
-            Now = new(Math.Max(Now.Ticks, due.Ticks));
+            s_now = new(Math.Max(s_now.Ticks, due.Ticks));
             if (process.IsPaused)
             {
                 process.Held.Add(next);
@@ -223,6 +230,7 @@ internal static class Scheduler
             s_hash.Append(MemoryMarshal.AsBytes<long>([Now.Ticks, due.Sequence]));
             if (EventLog is not null)
                 Log($"{process.Name} {due.Sequence} {next.Kind} {next.Target.GetType().Name}");
+            process.Cpu?.BeginEvent(isOfThread: next.Kind == EventKind.Thread);
             if (next.Kind == EventKind.Thread)
                 return (SimulatedThread)next.Target;
 
@@ -231,6 +239,21 @@ internal static class Scheduler
             worker.Work = next;
             return worker;
         }
+    }
+
+    // While events wait for a CPU, the queue has exactly one turn for it. Returns false if no event of the process can run now.
+    private static bool TakeTurn(Cpu cpu, Due due, ref ScheduledEvent next)
+    {
+        bool isTurn = next.Kind == EventKind.Turn, isFree = cpu.FreeAt.Ticks <= due.Ticks;
+        if (!isTurn && isFree && cpu.Waiting.Count == 0)
+            return true;
+        if (!isTurn)
+            cpu.Waiting.Enqueue(next);
+        else if (isFree)
+            next = cpu.Waiting.Dequeue();
+        if (isTurn ? cpu.Waiting.Count > 0 : cpu.Waiting.Count == 1)
+            s_events.Enqueue(new(next.Process, EventKind.Turn, cpu), new(Math.Max(due.Ticks, cpu.FreeAt.Ticks), ++s_sequence));
+        return isTurn && isFree;
     }
 
     private static void Log(string line)

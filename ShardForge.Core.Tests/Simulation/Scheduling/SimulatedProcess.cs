@@ -29,6 +29,9 @@ internal sealed class SimulatedProcess(string name, Host host)
     /// <summary>Whether the process runs a node of the cluster under test, and not one of a second cluster.</summary>
     public bool IsOfCluster { get; init; }
 
+    /// <summary>The CPU of a node in a benchmark. In any other run, computing takes no time.</summary>
+    public Cpu? Cpu { get; init; }
+
     public Network.ITransport? Transport { get; set; }
 
     /// <summary>The volume with which the process was started.</summary>

@@ -1,0 +1,50 @@
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>The ways in which an application can use a cluster. All but the last run the orders of a <see cref="Shop"/>.</summary>
+internal enum Way
+{
+    /// <summary>A database for each tenant, with sessions at its leader.</summary>
+    Tenants,
+
+    /// <summary>One database that is placed by tenant, with sessions at the tenant's leader.</summary>
+    Placed,
+
+    /// <summary>One database on the whole cluster with Entity Framework Core's usual keys, and sessions on any node.</summary>
+    Unchanged,
+
+    /// <summary>The same model in a colocated database.</summary>
+    Colocated,
+
+    /// <summary>A put and a get of keys, on any node.</summary>
+    Keys,
+}
+
+/// <summary>A run that measures the work of each node, in place of the workloads and faults.</summary>
+internal sealed record Benchmark
+{
+    public required Way Way { get; init; }
+
+    public required int Nodes { get; init; }
+
+    /// <summary>The shards of the new cluster, or null for the default.</summary>
+    public int? Shards { get; init; }
+
+    /// <summary>The seconds for which the shard map must stay the same under load before the measurement begins.</summary>
+    public int Settle { get; init; }
+
+    /// <summary>The databases for each node of <see cref="Way.Tenants"/>.</summary>
+    public int Databases { get; init; }
+
+    /// <summary>The statement that creates the one database, or null for that of the way.</summary>
+    public string? Create { get; init; }
+
+    /// <summary>Statements that run in each database once its tables are filled, or null.</summary>
+    public string? Alter { get; init; }
+
+    /// <summary>How many of the types with the most instructions are listed.</summary>
+    public int Profile { get; init; }
+
+    public double[] Prices { get; init; } = [.. Cpu.UsualPrices];
+
+    public override string ToString() => $"{Way} on {Nodes} nodes";
+}

@@ -1,0 +1,102 @@
+using System.CommandLine;
+using System.Globalization;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>The command that runs benchmarks, and prints how the capacity grows with the nodes.</summary>
+internal static class ScalingCommand
+{
+    private static readonly Option<Way[]> s_ways = new("--ways")
+    {
+        Description = "How the application uses the cluster.",
+        AllowMultipleArgumentsPerToken = true,
+        DefaultValueFactory = static _ => Enum.GetValues<Way>(),
+    };
+
+    private static readonly Option<int[]> s_nodes = new("--nodes")
+    {
+        Description = "The sizes of the cluster, up to 250. Each is compared with the first.",
+        AllowMultipleArgumentsPerToken = true,
+        DefaultValueFactory = static _ => [3, 9],
+    };
+
+    private static readonly Option<int> s_settle = new("--settle")
+    {
+        Description = "The seconds for which no shard may move under load before the measurement.",
+        DefaultValueFactory = static _ => 15,
+    };
+
+    private static readonly Option<int> s_databases =
+        new("--databases") { Description = "The tenants' databases for each node.", DefaultValueFactory = static _ => 6 };
+
+    private static readonly Option<double[]> s_prices = new("--prices")
+    {
+        Description = $"The nanoseconds of each of these: {string.Join(", ", Enum.GetNames<Effort>())}.",
+        AllowMultipleArgumentsPerToken = true,
+        Arity = new(Cpu.UsualPrices.Count, Cpu.UsualPrices.Count),
+        DefaultValueFactory = static _ => [.. Cpu.UsualPrices],
+    };
+
+    private static readonly Option<int?> s_shards = new("--shards") { Description = "The shards of the new cluster." };
+    private static readonly Option<string> s_create = new("--create") { Description = "Another statement that creates the database shop." };
+    private static readonly Option<string> s_alter = new("--alter") { Description = "Statements to run once the tables are filled." };
+    private static readonly Option<int> s_profile = new("--profile") { Description = "Lists so many types with the most instructions." };
+
+    private static readonly Option<double> s_floor =
+        new("--floor") { Description = "Fails if a size gains less than this share of the ideal over the first, such as 0.5." };
+
+    public static Option[] Options => [s_ways, s_nodes, s_settle, s_databases, s_shards, s_create, s_alter, s_profile, s_prices, s_floor];
+
+    public static int Run(ParseResult given, int[] seeds, bool keepsTrace)
+    {
+        PrivateRuntime.Prepare(new(NotesBranches: false, []) { CountsWork = true });
+        using Worker worker = new();
+        List<string> rows = [];
+        bool passes = true;
+        foreach (Way way in given.GetValue(s_ways)!)
+        {
+            (int Nodes, double Work)? first = null;
+            foreach (int nodes in given.GetValue(s_nodes)!)
+            {
+                Benchmark benchmark = BenchmarkOf(given, way, nodes);
+                RunResult[] results = Array.ConvertAll(seeds,
+                    seed => Show(worker.Run(new() { Seed = seed, Benchmark = benchmark, KeepsTrace = keepsTrace })));
+                double[] works = Array.ConvertAll(results, static each => each.Number(ScalingReport.Busiest));
+                first ??= (nodes, works.Average());
+                double gain = first.Value.Work / works.Average(), share = gain * first.Value.Nodes / nodes;
+                bool fails = Array.Exists(results, static each => each.Problem is not null) || share < given.GetValue(s_floor);
+                passes &= !fails;
+                rows.Add(string.Create(CultureInfo.InvariantCulture,
+                    $"| {way} | {nodes} | {works.Average():0.0} ({works.Min():0.0} to {works.Max():0.0}) "
+                    + $"| {results.Average(static each => each.Number(ScalingReport.Total)):0} | {gain:0.00} | {share:0.00} |")
+                    + (fails ? " error: it has failed, or is below the floor" : ""));
+            }
+        }
+
+        Console.WriteLine("\n| way | nodes | µs on the busiest node | µs on all | capacity | share of the ideal |");
+        Console.WriteLine("|---|---|---|---|---|---|");
+        rows.ForEach(Console.WriteLine);
+        return passes ? 0 : 1;
+    }
+
+    private static Benchmark BenchmarkOf(ParseResult given, Way way, int nodes) => new()
+    {
+        Way = way,
+        Nodes = nodes,
+        Shards = given.GetValue(s_shards),
+        Settle = given.GetValue(s_settle),
+        Databases = given.GetValue(s_databases),
+        Create = given.GetValue(s_create),
+        Alter = given.GetValue(s_alter),
+        Profile = given.GetValue(s_profile),
+        Prices = given.GetValue(s_prices)!,
+    };
+
+    private static RunResult Show(RunResult result)
+    {
+        Console.WriteLine($"\n{result.Options.Benchmark}, seed {result.Options.Seed}: "
+            + (result.Problem ?? result.Figures[ScalingReport.Text].Replace('\t', '\n'))
+            + $"  The run took {result.CpuSeconds:0} CPU s (simulated/CPU s:{result.Figures.GetValueOrDefault("phases")}).");
+        return result;
+    }
+}
