@@ -22,7 +22,7 @@ internal readonly record struct AdminFrame(AdminFrameKind Kind, ReadOnlyMemory<b
     private const int LengthBytes = 4, HeadBytes = 2, FirstBytes = 64 * 1024;
     private const byte Version = 1;
 
-    public static AdminFrame Of<T>(AdminFrameKind kind, T message, JsonTypeInfo<T> type) =>
+    public static AdminFrame Of(AdminFrameKind kind, object message, JsonTypeInfo type) =>
         new(kind, JsonSerializer.SerializeToUtf8Bytes(message, type));
 
     public async ValueTask WriteAsync(Stream stream, CancellationToken cancellationToken)

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using System.Text.Json;
 using System.Text.Json.Serialization;
 using ShardForge.Backup;
@@ -98,7 +99,36 @@ internal sealed record AdminRequest
 
     /// <summary>The requester, as the client states it. It is informational and never used for authorization.</summary>
     public string? By { get; init; }
+
+    /// <summary>The store of a backup, restore or archive. It and the options are not sent (<see cref="BackupRequests"/>).</summary>
+    internal IObjectStore? Objects { get; init; }
+
+    internal BackupOptions? Backup { get; init; }
+
+    internal RestoreOptions? Restore { get; init; }
+
+    internal ArchiveOptions? Archive { get; init; }
+
+    public static T Needed<T>(T? field, [CallerArgumentExpression(nameof(field))] string name = "")
+        where T : class => field ?? throw Missing(name);
+
+    public static T Needed<T>(T? field, [CallerArgumentExpression(nameof(field))] string name = "")
+        where T : struct => field ?? throw Missing(name);
+
+    public static string Filled(string? field, [CallerArgumentExpression(nameof(field))] string name = "") =>
+        string.IsNullOrEmpty(field) ? throw Missing(name) : field;
+
+    public KeyRange GetRange() =>
+        End is not null ? KeyRange.Between(Start ?? [], End) : Start is [_, ..] ? KeyRange.From(Start) : KeyRange.All;
+
+    public Timestamp? GetTimestamp() => AtTimestamp is { } timestamp ? new Timestamp(timestamp) : null;
+
+    private static ArgumentException Missing(string expression) =>
+        new($"The request has no '{JsonNamingPolicy.CamelCase.ConvertName(expression.Split('.')[^1])}'. Nothing was done.");
 }
+
+/// <summary>The result of a request, with the type by which <see cref="AdminJson"/> knows it.</summary>
+internal readonly record struct AdminAnswer(object Value, Type Type);
 
 internal enum AdminCommand
 {
@@ -159,10 +189,10 @@ internal enum AdminCommand
 internal sealed record AdminBackup(
     string Chain, string Name, bool IsFull, ulong Timestamp, long Keys, long Bytes, IReadOnlyList<string>? Warnings = null)
 {
-    /// <summary>The total number of keys of a restore. An older node sends null.</summary>
-    public long? TotalKeys { get; init; }
+    /// <summary>The total number of keys of a restore.</summary>
+    public long TotalKeys { get; init; }
 
-    public long? TotalBytes { get; init; }
+    public long TotalBytes { get; init; }
 }
 
 /// <summary>A put, or a delete if the value is null.</summary>

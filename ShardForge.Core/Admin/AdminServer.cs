@@ -7,7 +7,7 @@ namespace ShardForge.Admin;
 /// Serves admin clients that arrive through the local pipe or the peer port. It limits their number and accepts none after shutdown.
 /// </summary>
 /// <remarks>Thread-safe. An idle session uses no thread.</remarks>
-internal sealed partial class AdminServer(IClusterAdmin admin, string nodeId, ILogger logger, AuditLog audit) : IAsyncDisposable
+internal sealed partial class AdminServer(InProcessAdmin admin, string nodeId, ILogger logger, AuditLog audit) : IAsyncDisposable
 {
     private const int SessionsMax = 32;
 

@@ -1,31 +1,22 @@
 using System.Diagnostics;
-using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
-using ShardForge.Backup;
-using ShardForge.Backup.Restore;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Transactions;
 
 namespace ShardForge.Admin;
 
-/// <summary>The in-process implementation of cluster administration on one node.</summary>
-/// <remarks>
-/// A request from another process passes through: <see cref="LocalPipe"/> (same machine and user) or the peer port
-/// (<c>HandshakePurpose.Admin</c>) → <see cref="AdminServer"/> → <see cref="AdminSession"/> → here → <see cref="IAdminHost"/>, and other
-/// nodes by <see cref="AdminPeers"/>. The client is <see cref="AdminConnection"/>.
-/// <para>The class has no state of its own. Thread-safe.</para>
-/// </remarks>
-internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
+/// <summary>Carries out the commands about the cluster's nodes, shards and settings. It has no state of its own. Thread-safe.</summary>
+internal sealed class ClusterAdmin(IAdminHost host)
 {
     public const int LocksMax = 10_000;
 
-    private const int KeyTriesMax = 500_000, MoveTriesMax = 5, CallerLengthMax = 100;
+    private const int KeyTriesMax = 500_000, MoveTriesMax = 5;
 
     private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1), s_look = TimeSpan.FromMilliseconds(50),
         s_moveLimit = TimeSpan.FromMinutes(1);
 
-    public async Task<ClusterOverview> GetStatusAsync(CancellationToken cancellationToken = default)
+    public async Task<ClusterOverview> GetStatusAsync(CancellationToken cancellationToken)
     {
         // The reports come first, because they bring the status up to date.
         Dictionary<string, NodeReport> reports = await host.CollectReportsAsync(cancellationToken).ConfigureAwait(false);
@@ -35,13 +26,7 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
         return new OverviewBuilder(status, host.State, reports).Build();
     }
 
-    public Task<IReadOnlyList<BackgroundTaskStatus>> GetTasksAsync(CancellationToken cancellationToken = default) =>
-        new ClusterTasks(host).ListAsync(cancellationToken);
-
-    public Task<AdminAction> CancelTaskAsync(string nodeId, long id, bool dryRun = false, CancellationToken cancellationToken = default) =>
-        new ClusterTasks(host).CancelAsync(nodeId, id, dryRun, cancellationToken);
-
-    public async Task<IReadOnlyList<LockOverview>> GetLocksAsync(CancellationToken cancellationToken = default)
+    public async Task<IReadOnlyList<LockOverview>> GetLocksAsync(CancellationToken cancellationToken)
     {
         Task<IEnumerable<LockOverview>> ofSql = GetSqlLocksAsync(cancellationToken);
         List<LockOverview> locks = [.. host.GetLocks(LocksMax)];
@@ -62,10 +47,7 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
         return described.Describe(sessions, key => state.ShardOf(NamespaceKey.SlotOf(key)).Shard.Value);
     }
 
-    public async Task<IReadOnlyList<TransactionOverview>> GetTransactionsAsync(CancellationToken cancellationToken = default) =>
-        TransactionOverview.Of(await GetLocksAsync(cancellationToken).ConfigureAwait(false));
-
-    public async Task<IReadOnlyList<NodeMetrics>> GetMetricsAsync(CancellationToken cancellationToken = default)
+    public async Task<IReadOnlyList<NodeMetrics>> GetMetricsAsync(CancellationToken cancellationToken)
     {
         List<NodeMetrics> all = [host.Metrics.Read()];
         foreach ((_, byte[] answer) in await AskAllAsync(AdminQuestion.Metrics, host.GetStatus(), cancellationToken).ConfigureAwait(false))
@@ -77,7 +59,7 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
         return [.. all.OrderBy(static metrics => metrics.Node, StringComparer.Ordinal)];
     }
 
-    public async Task<IReadOnlyList<ShardPing>> PingAsync(bool commits = false, CancellationToken cancellationToken = default)
+    public async Task<IReadOnlyList<ShardPing>> PingAsync(bool commits, CancellationToken cancellationToken)
     {
         ClusterState state = StateOrThrow();
         List<Task<ShardPing>> pings = [];
@@ -92,28 +74,16 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
         return await Task.WhenAll(pings).ConfigureAwait(false);
     }
 
-    public Task<byte[]?> GetAsync(ReadOnlyMemory<byte> key, ReadOptions? options = null, CancellationToken cancellationToken = default) =>
-        host.GetAsync(key, options, cancellationToken);
-
-    public IAsyncEnumerable<ScanEntry> ScanAsync(KeyRange range, ScanOptions? options = null,
-        CancellationToken cancellationToken = default) => host.ScanAsync(range, options, cancellationToken);
-
-    public Task WriteAsync(WriteBatch batch, CancellationToken cancellationToken = default) => host.WriteAsync(batch, cancellationToken);
-
-    public Task<KeyLocation> LocateAsync(ReadOnlyMemory<byte> key, CancellationToken cancellationToken = default)
+    public KeyLocation Locate(byte[] key)
     {
         ClusterState state = StateOrThrow();
-        Slot slot = state.Settings.PartitionRule.SlotOf(key.Span);
+        Slot slot = state.Settings.PartitionRule.SlotOf(key);
         ShardInfo shard = state.ShardOf(slot);
-        return Task.FromResult(new KeyLocation(
-            shard.Shard.Value, slot.Value, LeaderOf(shard.Shard.Value),
-                [.. shard.Group.Replicas.Select(static replica => replica.NodeId)]));
+        return new KeyLocation(
+            shard.Shard.Value, slot.Value, LeaderOf(shard.Shard.Value), [.. shard.Group.Replicas.Select(static replica => replica.NodeId)]);
     }
 
-    public IAsyncEnumerable<ChangeSet> WatchAsync(KeyRange range, FeedPosition from, CancellationToken cancellationToken = default) =>
-        host.WatchAsync(range, from, cancellationToken);
-
-    public async Task<AdminAction> CompactAsync(CancellationToken cancellationToken = default)
+    public async Task<AdminAction> CompactAsync(CancellationToken cancellationToken)
     {
         long before = host.GetReport().Statistics.DataBytes;
         await host.CompactAsync(cancellationToken).ConfigureAwait(false);
@@ -125,129 +95,15 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
         };
     }
 
-    public Task<AdminAction> StartPurgeAsync(long? bytesPerSecond = null, CancellationToken cancellationToken = default) =>
-        host.Purge.StartAsync(bytesPerSecond, cancellationToken);
-
-    public Task<PurgeStatus> GetPurgeAsync(CancellationToken cancellationToken = default) => host.Purge.GetAsync(cancellationToken);
-
-    public Task<AdminAction> CancelPurgeAsync(CancellationToken cancellationToken = default) => host.Purge.CancelAsync(cancellationToken);
-
-    public async Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default)
+    public async Task<AdminAction> FinishUpgradeAsync(bool dryRun, CancellationToken cancellationToken)
     {
         ClusterOverview status = await GetStatusAsync(cancellationToken).ConfigureAwait(false);
         return await UpgradeFinish.RunAsync(StateOrThrow(), status, host.Sql.Client.Context.Features, dryRun, cancellationToken)
             .ConfigureAwait(false);
     }
 
-    public Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
-        host.Sql.Client.Context.Tasks.RunCancellableAsync("consistency check", detail: null,
-            (job, token) => ConsistencyCheck.RunAsync(host.Sql, job, wrongIndexes: null, token), cancellationToken);
-
-    public Task<BackupOverview> GetBackupsAsync(CancellationToken cancellationToken = default) =>
-        ScheduledBackups.DescribeAsync(host.Scheduler, cancellationToken);
-
-    public Task<AdminAction> BackupNowAsync(bool full = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
-        ScheduledBackups.BackUpNowAsync(host.Scheduler, full, dryRun, cancellationToken);
-
-    public Task<BackupInfo> BackupAsync(string folder, BackupOptions options, CancellationToken cancellationToken = default) =>
-        host.BackupAsync(StoreOf(folder), options, cancellationToken);
-
-    public Task<BackupInfo> BackupAsync(IObjectStore store, BackupOptions options, CancellationToken cancellationToken = default) =>
-        host.BackupAsync(store, options, cancellationToken);
-
-    public Task<RestoreInfo> RestoreAsync(IObjectStore store, RestoreOptions options, CancellationToken cancellationToken = default) =>
-        host.RestoreAsync(store, options, cancellationToken);
-
-    public Task<RestoreInfo> RestoreAsync(string folder, RestoreOptions options, CancellationToken cancellationToken = default) =>
-        host.RestoreAsync(StoreOf(folder), options, cancellationToken);
-
-    public Task StartArchiveAsync(string folder, ArchiveOptions options, CancellationToken cancellationToken = default) =>
-        host.Archives.StartAsync(folder, StoreOf(folder), options, cancellationToken);
-
-    public Task<ArchiveStatus> RunArchiveAsync(
-        IObjectStore store, string storeName, ArchiveOptions options, CancellationToken cancellationToken = default) =>
-        host.Archives.RunAsync(storeName, store, options, cancellationToken);
-
-    public Task<IReadOnlyList<ArchiveStatus>> GetArchivesAsync(CancellationToken cancellationToken = default) =>
-        Task.FromResult(host.Archives.Describe());
-
-    public Task<ArchiveStatus> StopArchiveAsync(string chain, CancellationToken cancellationToken = default) =>
-        host.Archives.StopAsync(chain).WaitAsync(cancellationToken);
-
-    /// <summary>Writes the recovered entries of a cluster that was at a feature level. See <see cref="IAdminHost.FillAsync"/>.</summary>
-    public async Task<long> FillAsync(IEnumerable<ScanEntry> entries, int featureLevel, CancellationToken cancellationToken)
-    {
-        if (featureLevel < FeatureLevels.KeptConnectionStrings)
-            await new DefaultDatabaseNote(host.Sql.Client).MarkOldAsync(cancellationToken).ConfigureAwait(false);
-        return await host.FillAsync(entries, cancellationToken).ConfigureAwait(false);
-    }
-
-    public Task DropHoldAsync(string name, CancellationToken cancellationToken = default)
-    {
-        ArgumentException.ThrowIfNullOrEmpty(name);
-        return host.DropHoldAsync(name, cancellationToken);
-    }
-
-    public Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default) =>
-        LocalSqlSession.OpenAsync(host.Sql, database: null, role: null, isReadOnly: false, cancellationToken);
-
-    public Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default)
-    {
-        ArgumentException.ThrowIfNullOrEmpty(database);
-        return LocalSqlSession.OpenAsync(host.Sql, database, role: null, isReadOnly: false, cancellationToken);
-    }
-
-    public async Task<IAdminSqlSession> OpenSqlAsRoleAsync(string role, bool readOnly, CancellationToken cancellationToken = default)
-    {
-        ArgumentNullException.ThrowIfNull(role);
-        return await LocalSqlSession.OpenAsync(host.Sql, database: null, role, readOnly, cancellationToken).ConfigureAwait(false);
-    }
-
-    public Task<IReadOnlyList<DatabaseOverview>> GetDatabasesAsync(CancellationToken cancellationToken = default) =>
-        DatabaseOverview.ReadAllAsync(host.Sql, cancellationToken);
-
-    public Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default) =>
-        TableOverview.ReadAllAsync(host.Sql, database: null, cancellationToken);
-
-    public Task<IReadOnlyList<TableOverview>> GetTablesInDatabaseAsync(string database, CancellationToken cancellationToken = default)
-    {
-        ArgumentException.ThrowIfNullOrEmpty(database);
-        return TableOverview.ReadAllAsync(host.Sql, database, cancellationToken);
-    }
-
-    public Task<ClusterListing<StatementOverview>> GetStatementsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
-        ActivityAdmin.GetStatementsAsync(host.Sql, limit, cancellationToken);
-
-    public Task<AdminAction> ResetStatementsAsync(CancellationToken cancellationToken = default) =>
-        ActivityAdmin.ResetStatementsAsync(host.Sql, cancellationToken);
-
-    public Task<ClusterListing<SlowStatement>> GetSlowStatementsAsync(CancellationToken cancellationToken = default) =>
-        ActivityAdmin.GetSlowAsync(host.Sql, cancellationToken);
-
-    public Task<ClusterListing<SessionOverview>> GetSessionsAsync(CancellationToken cancellationToken = default) =>
-        ActivityAdmin.GetSessionsAsync(host, cancellationToken);
-
-    public Task<AdminAction> CancelSessionAsync(
-        int processId, bool terminates = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
-        ActivityAdmin.CancelAsync(host.Sql, processId, terminates, dryRun, cancellationToken);
-
-    public Task<ClusterListing<ClusterEvent>> GetEventsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
-        ActivityAdmin.GetEventsAsync(host.Sql, limit, cancellationToken);
-
-    public Task RecordActionAsync(string text, string? by = null, CancellationToken cancellationToken = default)
-    {
-        ArgumentException.ThrowIfNullOrEmpty(text);
-        return host.Sql.Client.Events.RecordAsync(EventHistory.Action, text, by is null ? null : OneLine(by)).WaitAsync(cancellationToken);
-    }
-
-    public Task<IReadOnlyList<SettingValue>> GetSettingsAsync(CancellationToken cancellationToken = default) =>
-        host.GetSettingsAsync(cancellationToken);
-
-    public Task<IReadOnlyList<SettingChange>> GetSettingHistoryAsync(string? name = null, CancellationToken cancellationToken = default) =>
-        host.GetSettingHistoryAsync(name is null ? null : ClusterSetting.Find(name), cancellationToken);
-
     public async Task<AdminAction> SetSettingAsync(
-        string name, string? value, bool dryRun = false, string? by = null, CancellationToken cancellationToken = default)
+        string name, string? value, bool dryRun, string? by, CancellationToken cancellationToken)
     {
         ClusterSetting setting = ClusterSetting.Find(name);
         SettingValue now = (await host.GetSettingsAsync(cancellationToken).ConfigureAwait(false)).First(known => known.Name == name);
@@ -262,22 +118,12 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
                 : PlacementPreview.Of(change, StateOrThrow(), setting, value is null ? null : wanted, host.IsReachable, cancellationToken);
         }
 
-        now = (await host.SetSettingAsync(setting, value, ifRevision: null, by is null ? null : OneLine(by), cancellationToken)
-            .ConfigureAwait(false))!;
+        now = (await host.SetSettingAsync(setting, value, ifRevision: null, by, cancellationToken).ConfigureAwait(false))!;
         return new AdminAction { IsDone = true, Text = $"{name} is {now.Value}.{warning}" };
     }
 
-    private static string OneLine(string text) =>
-        new([.. text.Take(CallerLengthMax).Select(static letter => char.IsControl(letter) || char.IsSurrogate(letter) ? '?' : letter)]);
-
-    // A relative path is rejected, because the client and the node have different working directories.
-    private FolderObjectStore StoreOf(string folder) =>
-        Path.IsPathFullyQualified(folder ?? "") ? new FolderObjectStore(folder!) { DirectoryMode = host.DirectoryMode }
-            : throw new ArgumentException(
-                $"'{folder}' is not an absolute path of a folder on the node's machine. Nothing was done.", nameof(folder));
-
     public async Task<AdminAction> MoveLeaderAsync(
-        int shardId, string nodeId, bool dryRun = false, CancellationToken cancellationToken = default)
+        int shardId, string nodeId, bool dryRun, CancellationToken cancellationToken)
     {
         ArgumentException.ThrowIfNullOrEmpty(nodeId);
         ClusterState state = StateOrThrow();
@@ -330,7 +176,7 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
         }
     }
 
-    public async Task<AdminAction> SplitShardAsync(int shardId, bool dryRun = false, CancellationToken cancellationToken = default)
+    public async Task<AdminAction> SplitShardAsync(int shardId, bool dryRun, CancellationToken cancellationToken)
     {
         AdminAction action = ActionCheck.SplitShard(StateOrThrow(), new ShardId(shardId));
         if (dryRun)
@@ -340,7 +186,7 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
         return new AdminAction { IsDone = true, Text = $"Shard {shardId} was split; the new one is shard {child}.", NewShard = child };
     }
 
-    public async Task<AdminAction> RemoveNodeAsync(string nodeId, bool dryRun = false, CancellationToken cancellationToken = default)
+    public async Task<AdminAction> RemoveNodeAsync(string nodeId, bool dryRun, CancellationToken cancellationToken)
     {
         ArgumentException.ThrowIfNullOrEmpty(nodeId);
         AdminAction action = ActionCheck.RemoveNode(StateOrThrow(), nodeId, host.IsReachable);
@@ -352,7 +198,7 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
     }
 
     public async Task<AdminAction> DrainNodeAsync(
-        string nodeId, bool ends = false, bool dryRun = false, CancellationToken cancellationToken = default)
+        string nodeId, bool ends, bool dryRun, CancellationToken cancellationToken)
     {
         ArgumentException.ThrowIfNullOrEmpty(nodeId);
         AdminAction action = ActionCheck.DrainNode(StateOrThrow(), nodeId, ends, GetLeaders().GetValueOrDefault, CanTakeOver);
@@ -378,8 +224,6 @@ internal class ClusterAdmin(IAdminHost host) : IClusterAdmin
             await Task.Delay(s_look, cancellationToken).ConfigureAwait(false);
         return new AdminAction { IsDone = true, Text = $"Node {nodeId} leads no shard that another node can lead." };
     }
-
-    public Task<DataVerification> VerifyAsync(CancellationToken cancellationToken = default) => host.VerifyAsync(cancellationToken);
 
     private async Task<ShardPing> PingAsync(ShardInfo shard, PartitionRule rule, bool commits, CancellationToken cancellationToken)
     {

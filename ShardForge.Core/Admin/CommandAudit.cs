@@ -22,8 +22,8 @@ internal static class CommandAudit
             or AdminCommand.Statements or AdminCommand.SlowStatements or AdminCommand.Sessions or AdminCommand.Events
             or AdminCommand.PurgeStatus => false,
 
-        // The SQL session logs its statements once they are parsed, and the event history logs the action.
-        AdminCommand.Sql or AdminCommand.CopyFrom or AdminCommand.OpenDatabase or AdminCommand.RecordAction => false,
+        // The event history logs the action.
+        AdminCommand.RecordAction => false,
 
         // The other commands ignore the flag, and run.
         AdminCommand.MoveLeader or AdminCommand.SplitShard or AdminCommand.RemoveNode or AdminCommand.DrainNode or AdminCommand.CancelTask

@@ -21,8 +21,7 @@ public interface IClusterAdmin
     /// does not answer within three seconds has one entry in the state <see cref="BackgroundTaskState.Unknown"/>.
     /// </summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<IReadOnlyList<BackgroundTaskStatus>> GetTasksAsync(CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation does not list tasks.");
+    Task<IReadOnlyList<BackgroundTaskStatus>> GetTasksAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Asks a backup, restore, scrub or manual compaction on any node to stop. The call that started it fails with
@@ -33,8 +32,7 @@ public interface IClusterAdmin
     /// <param name="dryRun">True to describe what would happen without changing anything.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="InvalidOperationException">No such task can be cancelled. A dry run returns the reason instead.</exception>
-    Task<AdminAction> CancelTaskAsync(string nodeId, long id, bool dryRun = false, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation does not cancel tasks.");
+    Task<AdminAction> CancelTaskAsync(string nodeId, long id, bool dryRun = false, CancellationToken cancellationToken = default);
 
     /// <summary>
     /// The row, table and advisory locks that SQL sessions hold or wait for, and the keys of commits that are not decided, oldest first.
@@ -54,8 +52,7 @@ public interface IClusterAdmin
     /// <summary>Gets the metrics of each node that answers within a second. A node that does not is left out.</summary>
     /// <remarks>A node begins to measure when it is first asked, and then measures until it stops.</remarks>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<IReadOnlyList<NodeMetrics>> GetMetricsAsync(CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation has no metrics.");
+    Task<IReadOnlyList<NodeMetrics>> GetMetricsAsync(CancellationToken cancellationToken = default);
 
     /// <summary>Pings the leader of each shard in turn, and reports the latencies.</summary>
     /// <param name="commits">True to measure a real commit (the deletion of a nonexistent key); false to measure a read.</param>
@@ -148,8 +145,7 @@ public interface IClusterAdmin
     /// <param name="cancellationToken">Cancels the wait, not the change.</param>
     /// <exception cref="InvalidOperationException">A node still runs an older version. Nothing was changed. A dry run returns the reason
     /// instead of throwing.</exception>
-    Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation cannot finish an upgrade.");
+    Task<AdminAction> FinishUpgradeAsync(bool dryRun = false, CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Verifies the checksums of every replica file on this node while it keeps serving (a scrub). This reads all of the node's data.
@@ -175,32 +171,29 @@ public interface IClusterAdmin
     /// <param name="bytesPerSecond">The rate at which each node rewrites SSTables, or null for 64 MiB.</param>
     /// <param name="cancellationToken">Cancels the wait; the purge may still start.</param>
     /// <exception cref="InvalidOperationException">A node runs an older version. Nothing was changed.</exception>
-    Task<AdminAction> StartPurgeAsync(long? bytesPerSecond = null, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException();
+    Task<AdminAction> StartPurgeAsync(long? bytesPerSecond = null, CancellationToken cancellationToken = default);
 
     /// <summary>Returns the progress of the latest purge, what it is waiting for, and each node's bytes under each data key.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<PurgeStatus> GetPurgeAsync(CancellationToken cancellationToken = default) => throw new NotSupportedException();
+    Task<PurgeStatus> GetPurgeAsync(CancellationToken cancellationToken = default);
 
     /// <summary>Stops the running purge, if there is one. What it has rewritten stays so, and the nodes keep their old data keys.</summary>
     /// <param name="cancellationToken">Cancels the wait; the purge may still be stopped.</param>
-    Task<AdminAction> CancelPurgeAsync(CancellationToken cancellationToken = default) => throw new NotSupportedException();
+    Task<AdminAction> CancelPurgeAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Compares every index with its table, and checks unique, not-null, check and foreign key constraints. All tables are read at one
     /// snapshot and without locks, while clients write.
     /// </summary>
     /// <param name="cancellationToken">Cancels the check.</param>
-    Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation cannot check tables.");
+    Task<ConsistencyReport> CheckAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Describes the scheduled backups (the settings <c>backup.*</c>) and the times that can be restored. Each call lists the store, which
     /// can take seconds.
     /// </summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<BackupOverview> GetBackupsAsync(CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation has no scheduled backups.");
+    Task<BackupOverview> GetBackupsAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Makes a backup in the store of the scheduled backups, after any that is in progress. The schedule continues from it.
@@ -210,8 +203,7 @@ public interface IClusterAdmin
     /// <param name="cancellationToken">Cancels the backup.</param>
     /// <exception cref="InvalidOperationException">No store is chosen, or this node does not have it. A dry run returns the reason instead
     /// of throwing.</exception>
-    Task<AdminAction> BackupNowAsync(bool full = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation has no scheduled backups.");
+    Task<AdminAction> BackupNowAsync(bool full = false, bool dryRun = false, CancellationToken cancellationToken = default);
 
     /// <summary>Backs up to a folder on the node's machine, like <c>ShardForgeCluster.BackupAsync</c>.</summary>
     /// <param name="folder">A full path on the node's machine.</param>
@@ -251,24 +243,23 @@ public interface IClusterAdmin
     /// <param name="database">The database's name.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="Sql.ShardForgeSqlException">There is no such database (3D000).</exception>
-    Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation knows only the default database.");
+    Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Opens a SQL session with the privileges of a role, as if that role had logged in. Only the node's own process can do this.
     /// </summary>
     /// <param name="role">The role's name. It does not need the attribute <c>login</c>.</param>
     /// <param name="readOnly">True to allow only queries, <c>EXPLAIN</c> and <c>SHOW</c>, in read-only transactions.</param>
+    /// <param name="database">The database's name, or null for the default one.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    /// <exception cref="Sql.ShardForgeSqlException">There is no such role (28000).</exception>
+    /// <exception cref="Sql.ShardForgeSqlException">There is no such role (28000) or database (3D000).</exception>
     /// <exception cref="NotSupportedException">This is a connection from another process.</exception>
-    Task<IAdminSqlSession> OpenSqlAsRoleAsync(string role, bool readOnly, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("Only the node's own process can open a SQL session for a role.");
+    Task<IAdminSqlSession> OpenSqlAsRoleAsync(
+        string role, bool readOnly, string? database = null, CancellationToken cancellationToken = default);
 
     /// <summary>Lists the SQL databases with the shards and nodes on which they live, starting with the default one.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<IReadOnlyList<DatabaseOverview>> GetDatabasesAsync(CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation knows only the default database.");
+    Task<IReadOnlyList<DatabaseOverview>> GetDatabasesAsync(CancellationToken cancellationToken = default);
 
     /// <summary>Lists the SQL tables of the default database with their estimated sizes, sorted by schema and name.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
@@ -278,31 +269,27 @@ public interface IClusterAdmin
     /// <param name="database">The database's name.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="Sql.ShardForgeSqlException">There is no such database (3D000).</exception>
-    Task<IReadOnlyList<TableOverview>> GetTablesInDatabaseAsync(string database, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This implementation knows only the default database.");
+    Task<IReadOnlyList<TableOverview>> GetTablesInDatabaseAsync(string database, CancellationToken cancellationToken = default);
 
     /// <summary>Lists the SQL statements that have taken the most time over all nodes, the most expensive first.</summary>
     /// <param name="limit">The maximum number of statements, at least 1.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<ClusterListing<StatementOverview>> GetStatementsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException();
+    Task<ClusterListing<StatementOverview>> GetStatementsAsync(int limit = 100, CancellationToken cancellationToken = default);
 
     /// <summary>Discards the statement statistics of all nodes, like <c>pg_stat_statements_reset()</c>.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<AdminAction> ResetStatementsAsync(CancellationToken cancellationToken = default) => throw new NotSupportedException();
+    Task<AdminAction> ResetStatementsAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Lists the statements that took a second or more, or reached <c>log_min_duration_statement</c>, newest first. Each node keeps its
-    /// last 100.
+    /// last 100, and its slowest of the last ten minutes. <see cref="ClusterListing{T}.Total"/> counts all of those ten minutes.
     /// </summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<ClusterListing<SlowStatement>> GetSlowStatementsAsync(CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException();
+    Task<ClusterListing<SlowStatement>> GetSlowStatementsAsync(CancellationToken cancellationToken = default);
 
     /// <summary>Lists the SQL sessions of all nodes, and which of them block each other.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<ClusterListing<SessionOverview>> GetSessionsAsync(CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException();
+    Task<ClusterListing<SessionOverview>> GetSessionsAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Cancels the running statement of a session on any node, or terminates the session, like <c>pg_cancel_backend</c> and
@@ -315,14 +302,12 @@ public interface IClusterAdmin
     /// <exception cref="InvalidOperationException">The action is impossible; the message says why. Nothing was changed. A dry run returns
     /// the reason instead of throwing.</exception>
     Task<AdminAction> CancelSessionAsync(
-        int processId, bool terminates = false, bool dryRun = false, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException();
+        int processId, bool terminates = false, bool dryRun = false, CancellationToken cancellationToken = default);
 
     /// <summary>Lists the cluster's recent events, newest first: DDL, nodes, settings, backups, moves and the console's actions.</summary>
     /// <param name="limit">The maximum number of events, at least 1.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<ClusterListing<ClusterEvent>> GetEventsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException();
+    Task<ClusterListing<ClusterEvent>> GetEventsAsync(int limit = 100, CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Adds an event of the kind <c>action</c> to the history, such as what a person has done in the console, or a deployment. If the
@@ -331,8 +316,7 @@ public interface IClusterAdmin
     /// <param name="text">A sentence that says what was done.</param>
     /// <param name="by">The name of the person or program that did it, or null.</param>
     /// <param name="cancellationToken">Cancels the wait; the event may still be recorded.</param>
-    Task RecordActionAsync(string text, string? by = null, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException();
+    Task RecordActionAsync(string text, string? by = null, CancellationToken cancellationToken = default);
 
     /// <summary>Lists the cluster-wide run-time settings with their effective values.</summary>
     /// <param name="cancellationToken">Cancels the wait.</param>

@@ -1,74 +1,53 @@
-using ShardForge.Backup;
+using ShardForge.Backup.Restore;
 using ShardForge.Common;
+using ShardForge.Metadata;
 
 namespace ShardForge.Admin;
 
-/// <summary>The administration API as the node's own process gets it, which audits the commands that change the cluster.</summary>
-/// <remarks>
-/// <see cref="AdminSession"/> audits the requests of other processes. Settings, backups and restores are stored events, which are audited
-/// where they are stored.
-/// </remarks>
-internal sealed class InProcessAdmin(IAdminHost host, AuditLog audit) : ClusterAdmin(host), IClusterAdmin
+/// <summary>The administration API as the node's own process gets it. Thread-safe.</summary>
+internal sealed class InProcessAdmin(IAdminHost host, AuditLog audit) : AdminClient
 {
-    Task<AdminAction> IClusterAdmin.MoveLeaderAsync(int shardId, string nodeId, bool dryRun, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.MoveLeader, Shard = shardId, Node = nodeId, DryRun = dryRun },
-            () => MoveLeaderAsync(shardId, nodeId, dryRun, cancellationToken));
+    public AdminDispatcher Dispatcher { get; } = new(host, audit);
 
-    Task<AdminAction> IClusterAdmin.SplitShardAsync(int shardId, bool dryRun, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.SplitShard, Shard = shardId, DryRun = dryRun },
-            () => SplitShardAsync(shardId, dryRun, cancellationToken));
+    public override Task<byte[]?> GetAsync(
+        ReadOnlyMemory<byte> key, ReadOptions? options = null, CancellationToken cancellationToken = default) =>
+        host.GetAsync(key, options, cancellationToken);
 
-    Task<AdminAction> IClusterAdmin.RemoveNodeAsync(string nodeId, bool dryRun, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.RemoveNode, Node = nodeId, DryRun = dryRun },
-            () => RemoveNodeAsync(nodeId, dryRun, cancellationToken));
+    public override IAsyncEnumerable<ScanEntry> ScanAsync(
+        KeyRange range, ScanOptions? options = null, CancellationToken cancellationToken = default) =>
+        host.ScanAsync(range, options, cancellationToken);
 
-    Task<AdminAction> IClusterAdmin.DrainNodeAsync(string nodeId, bool ends, bool dryRun, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.DrainNode, Node = nodeId, Ends = ends, DryRun = dryRun },
-            () => DrainNodeAsync(nodeId, ends, dryRun, cancellationToken));
+    public override IAsyncEnumerable<ChangeSet> WatchAsync(
+        KeyRange range, FeedPosition from, CancellationToken cancellationToken = default) =>
+        host.WatchAsync(range, from, cancellationToken);
 
-    Task<AdminAction> IClusterAdmin.FinishUpgradeAsync(bool dryRun, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.FinishUpgrade, DryRun = dryRun },
-            () => FinishUpgradeAsync(dryRun, cancellationToken));
+    public override Task WriteAsync(WriteBatch batch, CancellationToken cancellationToken = default) =>
+        host.WriteAsync(batch, cancellationToken);
 
-    Task<AdminAction> IClusterAdmin.CompactAsync(CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.Compact },
-            () => CompactAsync(cancellationToken));
+    public override Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default) =>
+        LocalSqlSession.OpenAsync(host.Sql, database: null, role: null, isReadOnly: false, cancellationToken);
 
-    Task<AdminAction> IClusterAdmin.StartPurgeAsync(long? bytesPerSecond, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.StartPurge },
-            () => StartPurgeAsync(bytesPerSecond, cancellationToken));
+    public override Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default)
+    {
+        ArgumentException.ThrowIfNullOrEmpty(database);
+        return LocalSqlSession.OpenAsync(host.Sql, database, role: null, isReadOnly: false, cancellationToken);
+    }
 
-    Task<AdminAction> IClusterAdmin.CancelPurgeAsync(CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.CancelPurge },
-            () => CancelPurgeAsync(cancellationToken));
+    public override Task<IAdminSqlSession> OpenSqlAsRoleAsync(
+        string role, bool readOnly, string? database = null, CancellationToken cancellationToken = default)
+    {
+        ArgumentNullException.ThrowIfNull(role);
+        return LocalSqlSession.OpenAsync(host.Sql, database, role, readOnly, cancellationToken);
+    }
 
-    Task<AdminAction> IClusterAdmin.CancelTaskAsync(string nodeId, long id, bool dryRun, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.CancelTask, Node = nodeId, TaskId = id, DryRun = dryRun },
-            () => CancelTaskAsync(nodeId, id, dryRun, cancellationToken));
+    /// <summary>Writes the recovered entries of a cluster that was at a feature level. See <see cref="IAdminHost.FillAsync"/>.</summary>
+    public async Task<long> FillAsync(IEnumerable<ScanEntry> entries, int featureLevel, CancellationToken cancellationToken)
+    {
+        if (featureLevel < FeatureLevels.KeptConnectionStrings)
+            await new DefaultDatabaseNote(host.Sql.Client).MarkOldAsync(cancellationToken).ConfigureAwait(false);
+        return await host.FillAsync(entries, cancellationToken).ConfigureAwait(false);
+    }
 
-    Task<AdminAction> IClusterAdmin.CancelSessionAsync(
-        int processId, bool terminates, bool dryRun, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.CancelSession, ProcessId = processId, Ends = terminates, DryRun = dryRun },
-            () => CancelSessionAsync(processId, terminates, dryRun, cancellationToken));
-
-    Task<AdminAction> IClusterAdmin.ResetStatementsAsync(CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.ResetStatements },
-            () => ResetStatementsAsync(cancellationToken));
-
-    Task IClusterAdmin.DropHoldAsync(string name, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.DropHold, Name = name },
-            () => DropHoldAsync(name, cancellationToken));
-
-    Task IClusterAdmin.StartArchiveAsync(string folder, ArchiveOptions options, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.StartArchive, Folder = folder, Chain = options?.Chain },
-            () => StartArchiveAsync(folder, options!, cancellationToken));
-
-    Task<ArchiveStatus> IClusterAdmin.RunArchiveAsync(
-        IObjectStore store, string storeName, ArchiveOptions options, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.StartArchive, Name = storeName, Chain = options?.Chain },
-            () => RunArchiveAsync(store, storeName, options!, cancellationToken));
-
-    Task<ArchiveStatus> IClusterAdmin.StopArchiveAsync(string chain, CancellationToken cancellationToken) =>
-        audit.RunAsync(new() { Command = AdminCommand.StopArchive, Chain = chain },
-            () => StopArchiveAsync(chain, cancellationToken));
+    private protected override async Task<T> AskAsync<T>(AdminRequest request, CancellationToken cancellationToken) =>
+        (T)(await Dispatcher.RunAsync(request, cancellationToken).ConfigureAwait(false)).Value;
 }

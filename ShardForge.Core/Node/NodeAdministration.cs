@@ -29,8 +29,9 @@ internal sealed class NodeAdministration : IAsyncDisposable
         if (config.DataDirectory is not null)
             _events = new NotedEventFile(node.Client.Events, node.Location.Files, node.Location.Path, config.TimeProvider);
         AuditLog audit = node.Client.Context.Audit;
-        Admin = new InProcessAdmin(host, audit);
-        _server = new AdminServer(new ClusterAdmin(host), config.NodeId, logger, audit);
+        InProcessAdmin admin = new(host, audit);
+        Admin = admin;
+        _server = new AdminServer(admin, config.NodeId, logger, audit);
         node.Network.Register(PeerService.Admin, new AdminPeers(host));
         node.Network.ServeAdministrator = ServeAsync;
 

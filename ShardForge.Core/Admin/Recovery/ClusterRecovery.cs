@@ -69,7 +69,7 @@ public sealed class ClusterRecovery
     /// <param name="cancellationToken">Cancels the copy. What was written so far stays, so discard that cluster.</param>
     /// <returns>The number of keys, rows and index entries that were written.</returns>
     public Task<long> CopyToAsync(IClusterAdmin cluster, CancellationToken cancellationToken = default) =>
-        cluster is ClusterAdmin admin ? admin.FillAsync(_shards.All.SelectMany(Read), FeatureLevel, cancellationToken)
+        cluster is InProcessAdmin admin ? admin.FillAsync(_shards.All.SelectMany(Read), FeatureLevel, cancellationToken)
             : throw new ArgumentException(
                 "Give the administration of a node that runs in this process. Nothing was done.", nameof(cluster));
 

@@ -34,7 +34,7 @@ internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOpti
 
     private async Task<EditorAnswer> ExecuteAsync(string role, string text, bool writes, CancellationToken cancellationToken)
     {
-        IAdminSqlSession session = await admin().OpenSqlAsRoleAsync(role, !writes, cancellationToken).ConfigureAwait(false);
+        IAdminSqlSession session = await admin().OpenSqlAsRoleAsync(role, !writes, null, cancellationToken).ConfigureAwait(false);
         await using ConfiguredAsyncDisposable closing = session.ConfigureAwait(false);
         long begun = time.GetTimestamp();
         EditorAnswer answer = new();
