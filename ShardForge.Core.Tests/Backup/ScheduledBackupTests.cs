@@ -96,15 +96,29 @@ public sealed class ScheduledBackupTests
 
     [Category("Slow")]
     [Test]
+    public async Task A_store_that_a_node_has_lost_is_reported()
+    {
+        using TempFolder folder = new();
+        await using (ShardForgeCluster before = await OpenWithAsync("old"))
+            await before.Settings.SetAsync("backup.store", "old");
+        await using ShardForgeCluster db = await OpenWithAsync("new");
+        BackupOverview unknown = await UntilAsync(db, static overview => overview.Store == "old", "the setting");
+        Assert.That(unknown.Problems, Has.One.Contains("has no backup store named 'old'"));
+        Assert.That((await db.Admin.BackupNowAsync(dryRun: true)).IsPossible, Is.False);
+
+        Task<ShardForgeCluster> OpenWithAsync(string name) => ShardForgeCluster.OpenAsync(new()
+        {
+            DataDirectory = folder,
+            ShardCount = 1,
+            BackupStores = new Dictionary<string, BackupStoreOptions> { [name] = new() { Store = new MemoryStore() } },
+        });
+    }
+
+    [Test]
     public async Task A_failing_store_is_reported_until_it_works_again_and_old_backups_are_pruned()
     {
         MemoryStore store = new() { Writing = static (_, _) => throw new IOException("The bucket is full.") };
         await using ShardForgeCluster db = await OpenAsync(store);
-        await db.Settings.SetAsync("backup.store", "typo");
-        BackupOverview unknown = await UntilAsync(db, static overview => overview.Store == "typo", "the setting");
-        Assert.That(unknown.Problems, Has.One.Contains("has no backup store named 'typo'"));
-        Assert.That((await db.Admin.BackupNowAsync(dryRun: true)).IsPossible, Is.False);
-
         await db.Settings.SetAsync("backup.store", "main");
         BackupOverview failed = await UntilAsync(db, static overview => overview.Problems.Any(
             static problem => problem.Contains("The bucket is full.", StringComparison.Ordinal)), "the failure is reported");

@@ -112,7 +112,17 @@ public sealed class ListSettingTests
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
         Assert.That((await node.Admin.SetSettingAsync("replica.forbid", "zone=a|zone=b")).Text, Does.Contain("no node can have"));
         Assert.That((await node.Admin.SetSettingAsync("replica.forbid", "zone=a zone=b")).Text, Does.Not.Contain("Warning"));
-        Assert.That((await node.Admin.SetSettingAsync("node.drained", "[n1, n2]")).Text, Does.Contain("the ids '[n1' and 'n2]'"));
+    }
+
+    [TestCase("node.drained", "n7", "no node 'n7'")]
+    [TestCase("backup.store", "nas", "backup store named 'nas'")]
+    public async Task A_setting_cannot_name_what_the_cluster_does_not_have(string name, string value, string why)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, ShardCount = 1 });
+        Assert.That(await node.Admin.SetSettingAsync(name, value, dryRun: true),
+            Has.Property("IsPossible").False.And.Property("Text").Contains(why));
+        await Assert.ThatAsync(() => node.Settings.SetAsync(name, value),
+            Throws.TypeOf<ConfigurationException>().With.Message.Contains(why));
     }
 
     // The open is refused, so that nothing is created or dialled.

@@ -56,7 +56,7 @@ internal sealed class HistoryCleanupTests
         {
             ClientTransaction transaction = world.Begin();
             for (int i = 0; i < WritesBetweenTrims; i++)
-                world.Client.Events.WriteDdl(transaction, world.LastKnown, "text", "role", isAboutAccess: false);
+                world.Client.Events.WriteDdl(transaction, world.LastKnown, "text", "role", "db", isAboutAccess: false);
             transaction.Rollback();
             return TestData.UntilAsync(() => Scans(ordinary) == round, "the round has begun");
         }

@@ -25,6 +25,7 @@ internal static class ActivityAdmin
             QueryId = each.QueryId,
             Query = each.Query,
             User = each.User,
+            Database = each.DatabaseName,
             Calls = each.Calls,
             TotalMilliseconds = each.Time,
             MeanMilliseconds = each.GetMean(),
@@ -46,8 +47,9 @@ internal static class ActivityAdmin
 
     public static async Task<ClusterListing<SlowStatement>> GetSlowAsync(SqlEngine sql, CancellationToken cancellationToken)
     {
-        (List<SlowExecution> slow, List<string> warnings) = await sql.Monitor.Cluster.GetSlowAsync(cancellationToken).ConfigureAwait(false);
-        return ToListing(warnings, slow.Select(static each => new SlowStatement
+        ((List<SlowExecution> slow, long total), List<string> warnings) =
+            await sql.Monitor.Cluster.GetSlowAsync(cancellationToken).ConfigureAwait(false);
+        ClusterListing<SlowStatement> listing = ToListing(warnings, slow.Select(static each => new SlowStatement
         {
             At = each.At,
             Node = each.Node,
@@ -60,7 +62,9 @@ internal static class ActivityAdmin
             Rows = each.Rows,
             RowsRead = each.RowsRead,
             SqlState = each.SqlState,
+            Database = each.Database,
         }));
+        return listing with { Total = total };
     }
 
     public static async Task<ClusterListing<ClusterEvent>> GetEventsAsync(SqlEngine sql, int limit, CancellationToken cancellationToken)
@@ -86,6 +90,7 @@ internal static class ActivityAdmin
             ProcessId = client.ProcessId,
             Node = client.Node ?? self,
             User = client.User,
+            Database = client.Database,
             Application = client.Application,
             Address = client.Address,
             IsInProcess = ClusterClients.IsInProcess(client.ProcessId),

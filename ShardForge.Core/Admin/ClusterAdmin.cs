@@ -113,6 +113,9 @@ internal sealed class ClusterAdmin(IAdminHost host)
             return new AdminAction { Text = $"{name} is {wanted} already.{warning}" };
         if (dryRun)
         {
+            if (await host.WhySettingIsRefusedAsync(setting, value is null ? null : wanted, cancellationToken).ConfigureAwait(false)
+                is { } refusal)
+                return new AdminAction { IsPossible = false, Text = refusal };
             AdminAction change = new() { Text = $"{name} would be {wanted} instead of {now.Value}, on all nodes.{warning}" };
             return !PlacementForecast.DependsOn(setting) ? change
                 : PlacementPreview.Of(change, StateOrThrow(), setting, value is null ? null : wanted, host.IsReachable, cancellationToken);

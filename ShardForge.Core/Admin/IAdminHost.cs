@@ -94,6 +94,9 @@ internal interface IAdminHost
 
     Task<IReadOnlyList<SettingChange>> GetSettingHistoryAsync(ClusterSetting? setting, CancellationToken cancellationToken);
 
+    /// <summary>Says why the cluster as it is cannot use a well-formed value, or returns null.</summary>
+    Task<string?> WhySettingIsRefusedAsync(ClusterSetting setting, string? value, CancellationToken cancellationToken);
+
     /// <returns>Null if the setting no longer has the revision <paramref name="ifRevision"/>.</returns>
     Task<SettingValue?> SetSettingAsync(
         ClusterSetting setting, string? value, long? ifRevision, string? by, CancellationToken cancellationToken);
@@ -118,6 +121,9 @@ internal sealed record NodeReport
 
     /// <summary>The recommendations about the node's own settings, or null from an older build.</summary>
     public IReadOnlyList<string>? Recommendations { get; init; }
+
+    /// <summary>The names of the node's backup stores. A node of 0.6 leaves them out.</summary>
+    public IReadOnlyList<string>? BackupStores { get; init; }
 }
 
 /// <summary>The part of a node's report that describes one replica.</summary>

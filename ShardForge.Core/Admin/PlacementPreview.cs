@@ -19,13 +19,11 @@ public sealed record ReplicaMove
 /// <summary>Answers the dry run of a setting that decides the placement of replicas.</summary>
 internal static class PlacementPreview
 {
-    /// <summary>Adds the moves to the description of a change, or replaces the description with the reason for a refusal.</summary>
+    /// <summary>Adds the moves to the description of a change.</summary>
     public static AdminAction Of(
         AdminAction change, ClusterState state, ClusterSetting setting, string? value, Func<string, bool> isReachable,
         CancellationToken cancellationToken)
     {
-        if (PlacementForecast.WhyRefused(state, setting, value) is { } refusal)
-            return new AdminAction { IsPossible = false, Text = refusal };
         ClusterState settled = PlacementForecast.Settle(PlacementForecast.With(state, setting, value), isReachable, cancellationToken);
         ReplicaMove[] moves = [.. state.Shards.Zip(settled.Shards).SelectMany(static pair => Compare(pair.First, pair.Second))];
         string count = moves.Length switch

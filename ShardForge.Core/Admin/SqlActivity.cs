@@ -9,6 +9,9 @@ public sealed record ClusterListing<T>
 
     /// <summary>One sentence for each part of the cluster that did not answer. The list is complete if there is none.</summary>
     public IReadOnlyList<string> Warnings { get; init; } = [];
+
+    /// <summary>The number of occurrences, for a list that has only some of them, such as the slow statements. Otherwise null.</summary>
+    public long? Total { get; init; }
 }
 
 /// <summary>The totals of one normalized SQL statement and one role over all nodes, as in <c>pg_stat_statements</c>.</summary>
@@ -22,6 +25,9 @@ public sealed record StatementOverview
 
     /// <summary>The role that ran the statement.</summary>
     public required string User { get; init; }
+
+    /// <summary>The database in which the statement ran, or null if that is not known.</summary>
+    public string? Database { get; init; }
 
     /// <summary>The number of executions that succeeded.</summary>
     public long Calls { get; init; }
@@ -63,6 +69,9 @@ public sealed record SlowStatement
     /// <summary>The role that ran the statement.</summary>
     public required string User { get; init; }
 
+    /// <summary>The database in which the statement ran, or null if that is not known.</summary>
+    public string? Database { get; init; }
+
     /// <summary>The <see cref="StatementOverview.QueryId"/> of the statement.</summary>
     public long QueryId { get; init; }
 
@@ -96,6 +105,9 @@ public sealed record SessionOverview
 
     /// <summary>The role that logged in.</summary>
     public required string User { get; init; }
+
+    /// <summary>The session's database.</summary>
+    public string Database { get; init; } = "";
 
     /// <summary>The session's <c>application_name</c>.</summary>
     public string Application { get; init; } = "";

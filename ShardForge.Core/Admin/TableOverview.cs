@@ -16,6 +16,9 @@ public sealed record TableOverview
     /// <summary>The table's name within its schema.</summary>
     public required string Name { get; init; }
 
+    /// <summary>Whether the table is a partition. The rows and sizes of its partitioned table include its own.</summary>
+    public bool IsPartition { get; init; }
+
     /// <summary>The columns, in the order of <c>select *</c>.</summary>
     public IReadOnlyList<ColumnOverview> Columns { get; init; } = [];
 
@@ -66,17 +69,18 @@ public sealed record TableOverview
 
     private static Definition[] Define(CatalogImage catalog) => [.. catalog.Tables.Where(static table => !table.IsSystemTable)
         .OrderBy(static table => table.Schema, StringComparer.Ordinal).ThenBy(static table => table.Name, StringComparer.Ordinal)
-        .Select(Define)];
+        .Select(table => Define(catalog, table))];
 
-    private static Definition Define(Table table)
+    private static Definition Define(CatalogImage catalog, Table table)
     {
         TableIndex[] shown =
-            [.. table.Indexes.Where(index => !index.Columns.Any(part => part.Expression is null
+            [.. table.Indexes.Where(index => !index.IsPartitionKey && !index.Columns.Any(part => part.Expression is null
                 && table.Columns[table.IndexOfColumn(part.ColumnId)].IsHidden))];
-        return new Definition(table, shown, new TableOverview
+        return new Definition(catalog.TreeOf(table), shown, new TableOverview
         {
             Schema = table.Schema,
             Name = table.Name,
+            IsPartition = table.Parent != 0,
             Home = table.Home == SlotRange.All ? null : new SlotSpan(table.Home.First, table.Home.Last),
             Columns = [.. table.Columns.Where(static column => !column.IsHidden).Select(static column => new ColumnOverview(
                 column.Name, TypeModifier.Format(column.Type, column.Modifier), !column.IsNotNull, DefaultOf(column)))],
@@ -97,15 +101,22 @@ public sealed record TableOverview
         (part.Expression ?? table.Columns[table.IndexOfColumn(part.ColumnId)].Name) + (part.IsDescending ? " desc" : "");
 
     /// <summary>A table's overview without sizes, which is built once for each version of the catalog.</summary>
-    private sealed record Definition(Table Table, TableIndex[] Indexes, TableOverview Overview)
+    /// <remarks><paramref name="Tree"/> has the table and then its partitions, level by level.</remarks>
+    private sealed record Definition(List<Table> Tree, TableIndex[] Indexes, TableOverview Overview)
     {
-        public TableOverview With(RelationSizes sizes)
+        public TableOverview With(RelationSizes sizes) => Overview with
         {
-            IndexSize rows = sizes.RowsOf(Table);
-            IndexOverview[] indexes = new IndexOverview[Indexes.Length];
-            for (int i = 0; i < indexes.Length; i++)
-                indexes[i] = Overview.Indexes[i] with { Bytes = sizes.BytesOf(Table, Indexes[i]) };
-            return Overview with { Bytes = rows.Bytes, Rows = rows.Rows, IndexBytes = sizes.IndexBytesOf(Table), Indexes = indexes };
+            Bytes = Tree.Sum(table => sizes.RowsOf(table).Bytes),
+            Rows = Tree.Sum(table => sizes.RowsOf(table).Rows),
+            IndexBytes = Tree.Sum(sizes.IndexBytesOf),
+            Indexes = [.. Overview.Indexes.Select((index, i) => index with { Bytes = BytesOf(Indexes[i], sizes) })],
+        };
+
+        private long BytesOf(TableIndex root, RelationSizes sizes)
+        {
+            HashSet<long> attached = [root.Oid];
+            return sizes.BytesOf(Tree[0], root) + Tree.Skip(1).Sum(partition => partition.Indexes
+                .Where(index => attached.Contains(index.Parent) && attached.Add(index.Oid)).Sum(index => sizes.BytesOf(partition, index)));
         }
     }
 }

@@ -191,6 +191,9 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
     public Task<IReadOnlyList<SettingChange>> GetSettingHistoryAsync(ClusterSetting? setting, CancellationToken cancellationToken) =>
         node.Settings.GetHistoryAsync(setting, cancellationToken);
 
+    public Task<string?> WhySettingIsRefusedAsync(ClusterSetting setting, string? value, CancellationToken cancellationToken) =>
+        node.Settings.WhyRefusedAsync(setting, value, cancellationToken);
+
     public Task<SettingValue?> SetSettingAsync(
         ClusterSetting setting, string? value, long? ifRevision, string? by, CancellationToken cancellationToken) =>
         node.Settings.SetAsync(setting, value, ifRevision, by, cancellationToken);

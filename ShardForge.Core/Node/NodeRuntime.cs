@@ -391,7 +391,7 @@ internal sealed class NodeRuntime
         Transactions.LockLease = new NodeLockLease(Transactions, Config.NodeId, metadata.ProposeAsync);
         Transactions.RollCall = new RollCall(Transactions.LockLease, _core.Network, () => metadata.State, _core.Stopping);
         _core.Network.Register(PeerService.RollCall, Transactions.RollCall);
-        Settings = new SettingRequests(_core);
+        Settings = new SettingRequests(_core, token => Monitor.Peers.CollectReportsAsync(withClientNodes: false, token));
         BoundedStalenessReads nearest = new(Router, new NearestReadSettings
         {
             Replicas = _replicas,

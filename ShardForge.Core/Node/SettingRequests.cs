@@ -1,3 +1,4 @@
+using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
@@ -8,7 +9,7 @@ using ShardForge.Transactions;
 namespace ShardForge.Node;
 
 /// <summary>Reads and changes the settings of the cluster, for programs in this process and for administrators.</summary>
-internal sealed class SettingRequests(NodeCore core)
+internal sealed class SettingRequests(NodeCore core, Func<CancellationToken, Task<Dictionary<string, NodeReport>>> collectReports)
 {
     public async Task<IReadOnlyList<SettingValue>> ListAsync(CancellationToken cancellationToken)
     {
@@ -38,7 +39,7 @@ internal sealed class SettingRequests(NodeCore core)
         try
         {
             await core.BroughtUp.WaitAsync(deadline.Token).ConfigureAwait(false);
-            if (PlacementForecast.WhyRefused(core.Metadata.State, setting, value) is { } refusal)
+            if (await WhyRefusedAsync(setting, value, deadline.Token).ConfigureAwait(false) is { } refusal)
                 throw new ConfigurationException(setting.Name, $"{refusal} Nothing was changed.");
             Timestamp at = await core.Metadata.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
             SetSettingCommand command = new(
@@ -64,6 +65,30 @@ internal sealed class SettingRequests(NodeCore core)
 
         void Audit(string outcome, Timestamp at) => core.Audit.Write(EventHistory.Setting, outcome,
             core.Audit.Caller with { Role = by ?? "" }, $"{setting.Name} = {value ?? "its default"}", at);
+    }
+
+    /// <summary>Says why the cluster as it is cannot use a well-formed value, or returns null.</summary>
+    public async Task<string?> WhyRefusedAsync(ClusterSetting setting, string? value, CancellationToken cancellationToken)
+    {
+        ClusterState state = core.Metadata.State;
+        if (value is null or SettingText.None)
+            return PlacementForecast.WhyRefused(state, setting, value);
+        if (setting == ClusterSetting.DrainedNodes)
+        {
+            // A node that was removed while it was drained may stay in the list.
+            string[] nodes = [.. state.Nodes.Select(static node => node.NodeId)];
+            return SettingText.ParseList(value).Except([.. nodes, .. SettingText.ParseList(Show(setting, state).Value)]).FirstOrDefault()
+                is { } unknown ? $"The cluster has no node '{unknown}'. Its nodes are {string.Join(", ", nodes)}." : null;
+        }
+
+        if (setting != ClusterSetting.BackupStore || core.Config.BackupStores.ContainsKey(value))
+            return PlacementForecast.WhyRefused(state, setting, value);
+
+        // A node of 0.6 does not report its stores, so it may have this one.
+        Dictionary<string, NodeReport> reports = await collectReports(cancellationToken).ConfigureAwait(false);
+        string[] stores = [.. core.Config.BackupStores.Keys.Union(reports.Values.SelectMany(report => report.BackupStores ?? [value]))];
+        return stores.Contains(value) ? null : $"No node that answers has a backup store named '{value}'. "
+            + (stores is [] ? "Add it to the nodes' BackupStores first." : $"The nodes' BackupStores have {string.Join(", ", stores)}.");
     }
 
     private async Task<ClusterState> GetStateAsync(CancellationToken cancellationToken)

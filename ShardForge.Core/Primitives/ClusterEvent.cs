@@ -17,6 +17,9 @@ public sealed record ClusterEvent
     /// <summary>The SQL role or the person who caused the event, or null if that is not known.</summary>
     public string? User { get; init; }
 
+    /// <summary>For DDL, the database in which it ran. Otherwise null.</summary>
+    public string? Database { get; init; }
+
     /// <summary>The node that carried out or noticed the event, or null if that is not known.</summary>
     public string? Node { get; init; }
 

@@ -214,7 +214,6 @@ public abstract class ClusterSetting
     {
         ClusterSetting<TimeSpan> or ClusterSetting<TimeSpan?> => SettingText.WarnAboutTime(text),
         ClusterSetting<long?> => SettingText.WarnAboutSize(text),
-        _ when this == DrainedNodes => SettingLists.WarnAboutIds(text),
         _ when this == LeaderPreference || this == RequiredLabels || this == ForbiddenLabels => SettingLists.WarnAboutLabels(text),
         _ => null,
     };

@@ -73,11 +73,6 @@ internal static partial class SettingLists
         : Array.Find(SplitLabels(text), static label => !label.Split('=', 2).All(IsLabelPart)) is { } odd
             ? $"'{odd}' was read as one label, which no node can have. Write labels as in zone=a,zone=b." : null;
 
-    /// <summary>Says how a list of node ids was read if one of them looks like a piece of a list. Otherwise it returns null.</summary>
-    public static string? WarnAboutIds(string text) =>
-        Split(text) is var ids && ids.Any(static id => id.Any(char.IsWhiteSpace) || id[^1] is ']' or '"' or '\'')
-            ? $"The list was read as the ids {Show(ids)}. Write ids with commas between them, and without brackets or quotes." : null;
-
     /// <summary>Names a thumbprint that no certificate can have, or returns null.</summary>
     public static string? WarnAboutThumbprints(string[] thumbprints) =>
         Array.Find(thumbprints, static each => !Thumbprint().IsMatch(each)) is { } odd

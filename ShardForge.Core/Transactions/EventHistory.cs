@@ -74,11 +74,11 @@ internal sealed class EventHistory(StoreClient client, string nodeId)
     }
 
     /// <summary>Adds the event of a DDL statement to its transaction, so that it is stored exactly if the statement commits.</summary>
-    public void WriteDdl(ClientTransaction transaction, Timestamp now, string text, string role, bool isAboutAccess)
+    public void WriteDdl(ClientTransaction transaction, Timestamp now, string text, string role, string database, bool isAboutAccess)
     {
         if (isAboutAccess)
             Interlocked.Increment(ref _accessChangesSinceTrim);
-        Write(transaction, NewKey(now, isAboutAccess), Create(Ddl, text, role));
+        Write(transaction, NewKey(now, isAboutAccess), Create(Ddl, text, role) with { Database = database });
     }
 
     /// <summary>Keeps an event in memory. Nodes that notice the same event give it the same <paramref name="key"/>.</summary>

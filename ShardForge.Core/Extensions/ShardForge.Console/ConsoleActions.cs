@@ -19,27 +19,38 @@ internal sealed partial class ConsoleActions(Func<IClusterAdmin> admin, ShardFor
             return ConsoleAnswer.Malformed;
 
         return await ConsoleAnswer.RunAsync(context, s_limit, "The action has not finished after five minutes. It may still do so.",
-            ConsoleJson.Default.AdminAction, token => request.IsConfirmed ? RecordAsync(user, what, () => run(token)) : run(token))
-            .ConfigureAwait(false);
+            ConsoleJson.Default.AdminAction, token => !request.IsConfirmed ? run(token)
+                : RecordAsync(user, what, () => run(token), static action => action.IsDone ? null : action.Text)).ConfigureAwait(false);
     }
 
-    /// <summary>Runs something that changes the cluster, and records who asked for it in the log and in the event history.</summary>
+    /// <summary>Runs something that changes the cluster, and records who asked for it and how it ended.</summary>
     /// <remarks>
-    /// The request is recorded and not its outcome, because an action can take effect although its caller gets no answer. The action does
-    /// not wait for the history, because it may be the one that gives the cluster a leader again.
+    /// The request is recorded by itself, because an action can take effect although its caller gets no answer. The action does not wait
+    /// for the history, because it may be the one that gives the cluster a leader again.
     /// </remarks>
-    public async Task<T> RecordAsync<T>(string user, string what, Func<Task<T>> run)
+    public async Task<T> RecordAsync<T>(string user, string what, Func<Task<T>> run, Func<T, string?> findFailure)
     {
         LogAction(logger, user, what.ReplaceLineEndings(" "));
         Task recording = admin().RecordActionAsync($"Asked in the console to {what}.", user, CancellationToken.None);
+        string outcome = $"It is not known whether the request to {what} took effect.";
         try
         {
-            return await run().ConfigureAwait(false);
+            T result = await run().ConfigureAwait(false);
+            outcome = findFailure(result) is { } failure ? Failed(failure) : $"The request to {what} succeeded.";
+            return result;
+        }
+        catch (Exception error) when (error is not (OperationCanceledException or OutcomeUnknownException))
+        {
+            outcome = Failed(error.Message);
+            throw;
         }
         finally
         {
-            await recording.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await Task.WhenAll(recording, admin().RecordActionAsync(outcome, user, CancellationToken.None))
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
+
+        string Failed(string why) => $"The request to {what} failed. {why}";
     }
 
     private (string What, Func<CancellationToken, Task<AdminAction>> Run)? Find(string name, ActionRequest request, string user)

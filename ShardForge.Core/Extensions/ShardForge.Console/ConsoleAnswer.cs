@@ -53,9 +53,10 @@ internal static class ConsoleAnswer
     public static IResult Malformed { get; } = Results.Text(
         "The request is malformed, or longer than 1 MiB. Nothing was changed.", statusCode: StatusCodes.Status400BadRequest);
 
-    /// <summary>Shortens a text that a user chose, without splitting a character.</summary>
+    /// <summary>Shortens a text that a user chose, without splitting a character, and says so.</summary>
     public static string Cut(string text, int lengthMax) =>
-        text.Length <= lengthMax ? text : $"{text[..(char.IsLowSurrogate(text[lengthMax]) ? lengthMax - 1 : lengthMax)]}…";
+        text.Length <= lengthMax ? text
+            : $"{text[..(char.IsLowSurrogate(text[lengthMax]) ? lengthMax - 1 : lengthMax)]}… [cut after {lengthMax} characters]";
 
     private static IResult Write(string name, Action<Utf8JsonWriter> write)
     {

@@ -6,7 +6,8 @@ using ShardForge.Admin;
 namespace ShardForge.WebConsole;
 
 /// <summary>Answers the pages' questions. Each part of a page asks on its own, so one that needs a majority holds up no other.</summary>
-internal sealed class ConsoleQueries(Func<IClusterAdmin> admin, ShardForgeConsoleOptions options, MetricHistory history)
+internal sealed class ConsoleQueries(
+    Func<IClusterAdmin> admin, ShardForgeConsoleOptions options, MetricHistory history, TimeProvider time)
 {
     private const int LimitSeconds = 10;
 
@@ -23,8 +24,12 @@ internal sealed class ConsoleQueries(Func<IClusterAdmin> admin, ShardForgeConsol
             "metrics" => Answer(json.MetricGraphs, _ =>
                 Task.FromResult(history.Read(TimeSpan.FromMinutes(Math.Clamp(Number("minutes"), 10, 60)), Number("nodes") == 1))),
             "databases" => Answer(json.IReadOnlyListDatabaseOverview, token => admin().GetDatabasesAsync(token)),
-            "tables" => Answer(json.TablePage, token => TablePage.ReadAsync(admin(), Text("search"), Text("sort"), Number("skip"), token)),
-            "table" => Answer(json.TableDefinition, token => TableDefinition.ReadAsync(admin(), Text("schema"), Text("name"), token)),
+            "tables" => Answer(json.TablePage, async token =>
+                TablePage.Of(await GetTablesAsync(token).ConfigureAwait(false), Text("search"), Text("sort"), Number("skip"))),
+            "table" => Answer(json.TableDefinition, async token => await TableDefinition.ReadAsync(admin(), Text("database"),
+                (await GetTablesAsync(token).ConfigureAwait(false)).FirstOrDefault(IsAskedFor)
+                    ?? throw new InvalidOperationException($"There is no table {Text("schema")}.{Text("name")}."),
+                token).ConfigureAwait(false)),
             "keys" when !options.ShowData => Task.FromResult(ConsoleAccess.Forbid("Keys are shown only with the option ShowData.")),
             "keys" => Answer(json.KeyPage, token => KeyPage.ReadAsync(admin(), Text("prefix"), Text("from"), token)),
             "settings" => Answer(json.IReadOnlyListSettingValue, token => admin().GetSettingsAsync(token)),
@@ -37,14 +42,21 @@ internal sealed class ConsoleQueries(Func<IClusterAdmin> admin, ShardForgeConsol
                 ShownLists.OfBackups(await admin().GetBackupsAsync(token).ConfigureAwait(false))),
             "events" => Answer(json.ClusterListingClusterEvent, token => admin().GetEventsAsync(ShownLists.TextsMax, token)),
             "statements" => Answer(json.ClusterListingStatementOverview, token => admin().GetStatementsAsync(ShownLists.TextsMax, token)),
+            "sessions" when isBrief => Answer(json.ClusterListingSessionOverview, async token =>
+                ShownLists.OfBlocked(await admin().GetSessionsAsync(token).ConfigureAwait(false), time.GetUtcNow())),
             "sessions" => Answer(json.ClusterListingSessionOverview, async token =>
-                ShownLists.OfSessions(await admin().GetSessionsAsync(token).ConfigureAwait(false), isBrief, options.ShowData)),
+                ShownLists.OfSessions(await admin().GetSessionsAsync(token).ConfigureAwait(false), options.ShowData)),
             "slow" => Answer(json.ClusterListingSlowStatement, async token =>
                 ShownLists.OfSlow(await admin().GetSlowStatementsAsync(token).ConfigureAwait(false), isBrief, options.ShowData)),
             _ => Task.FromResult(Results.NotFound()),
         };
 
         string Text(string key) => context.Request.Query[key].ToString();
+
+        Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken token) =>
+            Text("database") is "" ? admin().GetTablesAsync(token) : admin().GetTablesInDatabaseAsync(Text("database"), token);
+
+        bool IsAskedFor(TableOverview table) => table.Schema == Text("schema") && table.Name == Text("name");
 
         int Number(string key) => int.TryParse(Text(key), NumberStyles.None, CultureInfo.InvariantCulture, out int number) ? number : 0;
 

@@ -48,7 +48,7 @@ public static class ShardForgeConsoleExtensions
         TimeProvider time = endpoints.ServiceProvider.GetService<TimeProvider>() ?? TimeProvider.System;
         MetricHistory history = new();
         lifetime.ApplicationStarted.Register(() => _ = history.RunAsync(admin, time, lifetime.ApplicationStopping));
-        ConsoleQueries queries = new(admin, options, history);
+        ConsoleQueries queries = new(admin, options, history, time);
         ConsoleActions actions = new(admin, options, logger);
         SqlEditor editor = new(admin, options, actions, time);
 

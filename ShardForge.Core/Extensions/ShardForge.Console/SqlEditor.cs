@@ -21,20 +21,26 @@ internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOpti
         bool writes = mode == "write";
         if (writes && !options.AllowActions)
             return ConsoleAccess.Forbid("The SQL editor is read-only without the option AllowActions. Nothing was changed.");
-        if (await ConsoleAnswer.TryReadAsync(context, ConsoleJson.Default.EditorRequest).ConfigureAwait(false) is not { Text: { } text })
+        if (await ConsoleAnswer.TryReadAsync(context, ConsoleJson.Default.EditorRequest).ConfigureAwait(false)
+            is not { Text: { } text } request)
             return ConsoleAnswer.Malformed;
 
         // The text itself is not recorded, because it can contain data and passwords.
-        string user = ConsoleAccess.UserOf(context), what = $"run SQL that writes, as role {role}";
+        string? database = request.Database is "" ? null : request.Database;
+        string user = ConsoleAccess.UserOf(context);
+        string what = $"run SQL that writes, as role {role}{(database is null ? "" : $", in database {database}")}";
         return await ConsoleAnswer.RunAsync(context, s_limit, "The statement was cancelled after five minutes.",
             ConsoleJson.Default.EditorAnswer, token => writes
-                ? actions.RecordAsync(user, what, () => ExecuteAsync(role, text, writes, token))
-                : ExecuteAsync(role, text, writes, token)).ConfigureAwait(false);
+                ? actions.RecordAsync(user, what, () => ExecuteAsync(role, database, text, writes, token), static answer =>
+                    answer.Failure is { } failure ? $"It ended with the error {failure.SqlState}."
+                    : answer.IsRolledBack ? "It left a transaction open, which was rolled back." : null)
+                : ExecuteAsync(role, database, text, writes, token)).ConfigureAwait(false);
     }
 
-    private async Task<EditorAnswer> ExecuteAsync(string role, string text, bool writes, CancellationToken cancellationToken)
+    private async Task<EditorAnswer> ExecuteAsync(
+        string role, string? database, string text, bool writes, CancellationToken cancellationToken)
     {
-        IAdminSqlSession session = await admin().OpenSqlAsRoleAsync(role, !writes, null, cancellationToken).ConfigureAwait(false);
+        IAdminSqlSession session = await admin().OpenSqlAsRoleAsync(role, !writes, database, cancellationToken).ConfigureAwait(false);
         await using ConfiguredAsyncDisposable closing = session.ConfigureAwait(false);
         long begun = time.GetTimestamp();
         EditorAnswer answer = new();
@@ -59,7 +65,7 @@ internal sealed class SqlEditor(Func<IClusterAdmin> admin, ShardForgeConsoleOpti
     }
 }
 
-internal sealed record EditorRequest(string? Text);
+internal sealed record EditorRequest(string? Text, string? Database);
 
 /// <summary>What the statements of one text returned, up to a limit.</summary>
 internal sealed class EditorAnswer

@@ -7,12 +7,10 @@ namespace ShardForge.WebConsole;
 internal sealed record TableDefinition(TableOverview Table, string Ddl)
 {
     public static async Task<TableDefinition> ReadAsync(
-        IClusterAdmin admin, string schema, string name, CancellationToken cancellationToken)
+        IClusterAdmin admin, string database, TableOverview table, CancellationToken cancellationToken)
     {
-        TableOverview table = (await admin.GetTablesAsync(cancellationToken).ConfigureAwait(false))
-            .FirstOrDefault(each => each.Schema == schema && each.Name == name)
-            ?? throw new InvalidOperationException($"There is no table {schema}.{name}.");
-        IAdminSqlSession session = await admin.OpenSqlAsync(cancellationToken).ConfigureAwait(false);
+        IAdminSqlSession session = await (database is "" ? admin.OpenSqlAsync(cancellationToken)
+            : admin.OpenSqlInDatabaseAsync(database, cancellationToken)).ConfigureAwait(false);
         await using ConfiguredAsyncDisposable closing = session.ConfigureAwait(false);
         List<List<string>> results = [];
         await foreach (SqlPart part in session.RunAsync(Query(table), cancellationToken).ConfigureAwait(false))
@@ -24,8 +22,8 @@ internal sealed record TableDefinition(TableOverview Table, string Ddl)
         }
 
         string create = results[1].Count > 0 ? $"CREATE MATERIALIZED VIEW {results[0][0]} AS\n{results[1][0]}"
-            : $"CREATE TABLE {results[0][0]} (\n    {string.Join(",\n    ", results[2].Concat(results[3]))}\n);";
-        return new TableDefinition(table, string.Join('\n', results[4].Prepend(create)));
+            : $"CREATE TABLE {results[0][0]} (\n    {string.Join(",\n    ", results[2].Concat(results[3]))}\n){results[5][0]};";
+        return new TableDefinition(table, string.Join('\n', [create, .. results[4], .. results[6]]));
     }
 
     // This runs as the superuser, so the search path has no schema in which a user could have defined a function or an operator.
@@ -46,8 +44,12 @@ internal sealed record TableDefinition(TableOverview Table, string Ddl)
             where attrelid = {oid} and attnum > 0 and not attisdropped order by attnum;
             select 'CONSTRAINT ' || quote_ident(conname) || ' ' || pg_get_constraintdef(oid) from pg_constraint
             where conrelid = {oid} order by contype <> 'p', conname;
-            select pg_get_indexdef(indexrelid) || ';' from pg_index where indrelid = {oid}
-                and indexrelid not in (select conindid from pg_constraint where conrelid = {oid} and contype <> 'f') order by 1
+            select replace(pg_get_indexdef(indexrelid), ' ON ONLY ', ' ON ') || ';' from pg_index where indrelid = {oid}
+                and indexrelid not in (select conindid from pg_constraint where conrelid = {oid} and contype <> 'f') order by 1;
+            select coalesce(' PARTITION BY ' || pg_get_partkeydef({oid}), '');
+            select 'ALTER TABLE ' || inhparent::regclass::text || ' ATTACH PARTITION ' || inhrelid::regclass::text
+                || ' ' || pg_get_expr(relpartbound, oid) || ';'
+            from pg_inherits join pg_class on oid = inhrelid where inhrelid = {oid} and relispartition
             """;
     }
 

@@ -186,6 +186,7 @@ internal sealed class NodeMonitor
             SettingsRevision =
                 _core.Metadata.Current?.ChangedSettings.Changes.Select(static change => (long)change.Revision).LastOrDefault(),
             Replicas = replicas,
+            BackupStores = [.. _core.Config.BackupStores.Keys],
             RoundTrips = MeasureRoundTrips(others),
             Statistics = new NodeStatistics
             {

@@ -18,20 +18,21 @@ internal static class ActivityCommands
         };
         host.RunOnNode(list, async (session, admin, token) => await WriteAsync(session,
             await admin.GetStatementsAsync(session.Get(limit), token), CliJson.Default.IReadOnlyListStatementOverview,
-            ["total, ms", "calls", "mean, ms", "max, ms", "rows", "rows read", "round trips", "retries", "role", "statement"],
+            ["total, ms", "calls", "mean, ms", "max, ms", "rows", "rows read", "round trips", "retries", "role", "database", "statement"],
             static each =>
             [
                 Cell.Of(each.TotalMilliseconds), Cell.Of(each.Calls), Cell.Of(each.MeanMilliseconds), Cell.Of(each.MaxMilliseconds),
-                Cell.Of(each.Rows), Cell.Of(each.RowsRead), Cell.Of(each.RoundTrips), Cell.Of(each.Retries), each.User, each.Query,
+                Cell.Of(each.Rows), Cell.Of(each.RowsRead), Cell.Of(each.RoundTrips), Cell.Of(each.Retries), each.User, each.Database,
+                each.Query,
             ]));
         Command slow = host.RunOnNode(
             new("slow", "Lists the recent slow SQL statements, newest first.", "shardforge statements slow --data /var/lib/orders"),
             static async (session, admin, token) => await WriteAsync(session,
                 await admin.GetSlowStatementsAsync(token), CliJson.Default.IReadOnlyListSlowStatement,
-                ["at", "ms", "node", "pid", "role", "rows", "rows read", "error", "statement", "parameters"], static each =>
+                ["at", "ms", "node", "pid", "role", "database", "rows", "rows read", "error", "statement", "parameters"], static each =>
                 [
-                    Cell.Of(each.At), Cell.Of(each.Milliseconds), each.Node, Cell.Of(each.ProcessId), each.User, Cell.Of(each.Rows),
-                    Cell.Of(each.RowsRead), each.SqlState, each.Query, each.Parameters,
+                    Cell.Of(each.At), Cell.Of(each.Milliseconds), each.Node, Cell.Of(each.ProcessId), each.User, each.Database,
+                    Cell.Of(each.Rows), Cell.Of(each.RowsRead), each.SqlState, each.Query, each.Parameters,
                 ]));
         Command reset = host.RunOnNode(
             new("reset", "Discards the statement statistics of all nodes.", "shardforge statements reset --data /var/lib/orders"),
@@ -45,9 +46,9 @@ internal static class ActivityCommands
             new("list", "Lists the SQL sessions of all nodes, and who blocks whom.", "shardforge sessions list --data /var/lib/orders"),
             static async (session, admin, token) => await WriteAsync(session,
                 await admin.GetSessionsAsync(token), CliJson.Default.IReadOnlyListSessionOverview,
-                ["pid", "node", "role", "application", "state", "since", "blocked by", "statement"], static each =>
+                ["pid", "node", "role", "database", "application", "state", "since", "blocked by", "statement"], static each =>
                 [
-                    Cell.Of(each.ProcessId), each.Node, each.User, each.Application, each.State, Cell.Of(each.QueryStart),
+                    Cell.Of(each.ProcessId), each.Node, each.User, each.Database, each.Application, each.State, Cell.Of(each.QueryStart),
                     string.Join(' ', each.BlockedBy), each.Query,
                 ]));
         return new Command("sessions", "Lists, cancels and terminates SQL sessions.")
@@ -101,9 +102,9 @@ internal static class ActivityCommands
         };
         return host.RunOnNode(command, async (session, admin, token) => await WriteAsync(session,
             await admin.GetEventsAsync(session.Get(limit), token), CliJson.Default.IReadOnlyListClusterEvent,
-            ["at", "kind", "by", "node", "commit", "event"], static each =>
+            ["at", "kind", "by", "node", "database", "commit", "event"], static each =>
             [
-                Cell.Of(each.At), each.Kind, each.User, each.Node,
+                Cell.Of(each.At), each.Kind, each.User, each.Node, each.Database,
                 each.CommitTimestamp is { } commit ? new Timestamp(commit).ToString() : null, each.Text,
             ]));
     }

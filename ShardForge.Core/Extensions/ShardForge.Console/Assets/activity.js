@@ -2,9 +2,9 @@ import { h } from './dom.js';
 import { age, count, dateTime, duration, milliseconds, number, percent, plural, sum } from './format.js';
 import { action } from './dialog.js';
 import { user } from './server.js';
-import { badge, card, meter, muted, numeric, search, table, tabs, textual, twoLines, when } from './widgets.js';
+import { badge, card, meter, muted, numeric, search, sql, table, tabs, textual, twoLines, when } from './widgets.js';
 
-const sql = text => h('code.sql', { tabindex: 0 }, text);
+const who = ({ user: role, database }) => database ? `${role} in ${database}` : role;
 const literal = text => user().showData ? sql(text) : muted('Hidden without ShowData');
 
 function statements(answer, { filter = '' }) {
@@ -12,7 +12,7 @@ function statements(answer, { filter = '' }) {
     when(answer, ({ items }) => {
       const total = sum(items.map(row => row.totalMilliseconds)), each = name => row => row.calls > 0 ? row[name] / row.calls : null;
       return table('Statements', [
-        { title: 'Statement', kind: 'wide', cell: row => twoLines(sql(row.query), row.user) },
+        { title: 'Statement', kind: 'wide', cell: row => twoLines(sql(row.query), who(row)) },
         {
           title: 'Total time', kind: 'num', sort: row => row.totalMilliseconds,
           cell: row => [h('div', milliseconds(row.totalMilliseconds), muted(` ${percent(row.totalMilliseconds / total)}`)),
@@ -25,7 +25,7 @@ function statements(answer, { filter = '' }) {
         numeric('Trips per call', each('roundTrips'), number),
         numeric('Retries', row => row.retries),
       ], items.filter(row => row.query.toLowerCase().includes(filter.toLowerCase())),
-      { key: row => `${row.user} ${row.query}`, size: 25, sortedBy: 'Total time',
+      { key: row => `${who(row)} ${row.query}`, size: 25, sortedBy: 'Total time',
         none: filter ? 'No statement matches.' : 'No statements.' });
     }));
 }
@@ -57,8 +57,11 @@ const sessionColumns = [
     cell: row => h('div.branch', Array.from({ length: Math.min(row.depth ?? 0, 8) }, () => h('i', { 'aria-hidden': 'true' })),
       h('div', twoLines(h('b', row.processId), `on ${row.node}`))),
   },
-  { title: 'Role', cell: row => twoLines(row.user, row.application || row.address || (row.isInProcess && 'in process')) },
-  { title: 'State', cell: state },
+  {
+    title: 'Role and database', kind: 'value',
+    cell: row => twoLines(who(row), row.application || row.address || (row.isInProcess && 'in process')),
+  },
+  { title: 'State', kind: 'value', cell: state },
   { title: 'Statement', kind: 'wide', cell: row => literal(row.query) },
   { title: 'Running', kind: 'num', cell: row => duration(row.state === 'active' ? age(row.queryStart) : null) },
   { title: 'In transaction', kind: 'num', cell: row => duration(age(row.transactionStart)) },
@@ -75,7 +78,7 @@ const sessions = answer => [
   card('Who blocks whom', { hint: 'A waiting session stands under the one that it waits for.' }, when(answer, ({ items, warnings }) =>
     table('Waits', sessionColumns, waitTree(items),
       { key: row => row.processId, none: `No session ${warnings.length > 0 ? 'is known to wait' : 'waits'} for another.` }))),
-  answer?.value && card('Sessions', { hint: plural(answer.value.items.length, 'session') },
+  answer?.value && card('Sessions', { hint: plural(answer.value.total, 'session') },
     table('Sessions', sessionColumns, answer.value.items, { key: row => row.processId, size: 25, none: 'No sessions.' })),
 ];
 
@@ -83,7 +86,7 @@ const slow = answer => card('Slow statements', { hint: 'Those that took a second
   when(answer, ({ items }) => table('Slow statements', [
     { title: 'Ended', sort: row => row.at, cell: row => dateTime(row.at) },
     { title: 'Statement', kind: 'wide', cell: row => twoLines(literal(row.query), row.parameters) },
-    textual('Role', row => row.user),
+    textual('Role and database', who, 'value'),
     textual('Node', row => row.node),
     numeric('Duration', row => row.milliseconds, milliseconds),
     numeric('Rows read', row => row.rowsRead, count),

@@ -2,7 +2,7 @@ import { h } from './dom.js';
 import { ago, bytes, count, dateTime, duration, timeSpan } from './format.js';
 import { action } from './dialog.js';
 import {
-  badge, card, empty, facts, meter, muted, note, numeric, switcher, table, tabs, textual, twoLines, when, withCode,
+  badge, card, empty, facts, meter, muted, note, numeric, sql, switcher, table, tabs, textual, twoLines, when, withCode,
 } from './widgets.js';
 
 const tones = { Running: 'info', Failing: 'bad', Failed: 'bad', Ended: 'good', Unknown: 'warn' };
@@ -86,7 +86,8 @@ const events = ({ events: answer }) => card('Events', { hint: 'The last 100 chan
   when(answer, ({ items }) => table('Events', [
     { title: 'Time', sort: event => event.at, cell: event => dateTime(event.at) },
     { title: 'Kind', sort: event => event.kind, cell: event => badge(event.kind, event.kind === 'action' && 'info') },
-    { title: 'Event', kind: 'wide', cell: event => event.kind === 'ddl' ? h('code.sql', { tabindex: 0 }, event.text) : event.text },
+    { title: 'Event', kind: 'wide', cell: event => event.kind === 'ddl' ? sql(event.text) : event.text },
+    textual('Database', event => event.database),
     textual('By', event => event.user),
     textual('Node', event => event.node),
   ], items, { size: 25, none: 'No events.' })));

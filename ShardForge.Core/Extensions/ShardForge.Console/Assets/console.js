@@ -1,5 +1,5 @@
 // The frame around the pages. A page is { title, icon, questions(choices), show(answers, choices) }.
-import { h, patch, route, redraw } from './dom.js';
+import { h, noteFocus, patch, route, redraw } from './dom.js';
 import { clock } from './format.js';
 import { ask } from './server.js';
 import { badge, button, icon, note } from './widgets.js';
@@ -21,7 +21,7 @@ let isDue = false, lastStatus, shownPage;
 
 function draw() {
   isDue = false;
-  const name = current(), page = pages[name], answers = poll();
+  const name = current(), page = pages[name], answers = poll(), restoreFocus = noteFocus();
   lastStatus = answers.status ?? lastStatus;
   drawHeader(lastStatus, answers.user?.value);
   document.title = `${page.title} · ShardForge`;
@@ -30,8 +30,9 @@ function draw() {
   const lost = Object.values(answers).find(answer => answer?.lost && answer.at);
   patch(byId('page'),
     lost && h('div', { key: 'lost', role: 'alert' },
-      note(`This node does not answer (${lost.lost}). The page shows the state at ${clock(lost.at)}. Try another node.`, 'bad')),
+      note(`${lost.lost} The page shows the state at ${clock(lost.at)}.`, 'bad')),
     h('div.page', { key: name, class: lost && 'stale' }, h('h1', page.title), page.show(answers, route().choices)));
+  restoreFocus();
   if (shownPage !== name) scrollTo(0, 0);
   shownPage = name;
 }

@@ -1,4 +1,4 @@
-import { h, choose, link } from './dom.js';
+import { h, choose, link, route } from './dom.js';
 import { bytes, count, dateTime, plural } from './format.js';
 import { edit, editor } from './editor.js';
 import { user } from './server.js';
@@ -7,6 +7,17 @@ import { badge, button, card, empty, muted, pager, search, stat, switcher, table
 const quote = name => `"${name.replaceAll('"', '""')}"`;
 const size = (title, valueOf) => ({ title, kind: 'num', cell: row => bytes(valueOf(row)) });
 
+// The address names the database, unless it is the default one, which is the first of the list.
+const within = choices => link({ database: route().choices.database, ...choices });
+
+function chooser(answer, { database = '', tab }) {
+  const [first, ...others] = answer?.value?.map(each => each.name) ?? [];
+  const options = new Map([['', first ?? 'default'], ...[...others, database].filter(Boolean).map(name => [name, name])]);
+  return h('label.tools', muted('Database'),
+    h('select', { onchange: ({ target }) => { location.hash = link({ tab, database: target.value }); } },
+      [...options].map(([value, name]) => h('option', { value, selected: value === database }, name))));
+}
+
 const tables = (answer, choices) => [
   answer?.value && h('div.stats', stat('Tables', count(answer.value.tables), `in ${plural(answer.value.schemas, 'schema')}`),
     stat('Indexes', count(answer.value.indexes), 'with primary keys'), stat('Size', bytes(answer.value.bytes), 'estimate for one replica')),
@@ -14,8 +25,12 @@ const tables = (answer, choices) => [
     { tools: [search('Schema or table', 'search', { skip: null }), switcher('Order', 'sort', { name: 'By name', size: 'By size' })] },
     when(answer, page => [
       table('Tables', [
-        { title: 'Schema', cell: row => h('a.plain', { href: link({ search: `${row.schema}.` }) }, muted(row.schema)) },
-        { title: 'Table', kind: 'wide', cell: row => h('a', { href: link({ schema: row.schema, table: row.name }) }, row.name) },
+        { title: 'Schema', cell: row => h('a.plain', { href: within({ search: `${row.schema}.` }) }, muted(row.schema)) },
+        {
+          title: 'Table', kind: 'wide',
+          cell: row => [h('a', { href: within({ schema: row.schema, table: row.name }) }, row.name),
+            row.isPartition && muted(' partition')],
+        },
         { title: 'Rows (estimate)', kind: 'num', cell: row => count(row.rows) },
         { title: 'Columns', kind: 'num', cell: row => count(row.columns) },
         { title: 'Indexes', kind: 'num', cell: row => count(row.indexes) },
@@ -26,7 +41,7 @@ const tables = (answer, choices) => [
 ];
 
 const definition = (answer, choices) => [
-  h('div.toolbar', h('h2.crumbs', h('a', { href: '#data' }, 'Tables'), muted(` / ${choices.schema} / `), choices.table),
+  h('div.toolbar', h('h2.crumbs', h('a', { href: within({}) }, 'Tables'), muted(` / ${choices.schema} / `), choices.table),
     user().sqlRole && button('Query this table', () => edit(`select * from ${quote(choices.schema)}.${quote(choices.table)} limit 100`))),
   when(answer, ({ table: shown, ddl }) => [
     card('Columns', {}, table('Columns', [
@@ -62,13 +77,17 @@ const keys = (answer, choices) => !user().showData
 export default {
   title: 'Data',
   icon: 'M5 6c0-4 14-4 14 0s-14 4-14 0v12c0 4 14 4 14 0V6M5 12c0 4 14 4 14 0',
-  questions({ tab, table: name, schema = '', search: text = '', sort = '', skip = 0, prefix = '', from = '' }) {
-    if (tab === 'editor') return {};
+  questions({ tab, database = '', table: name, schema = '', search: text = '', sort = '', skip = 0, prefix = '', from = '' }) {
     if (tab === 'keys') return { keys: user().showData && { query: { prefix, from }, every: 10 } };
-    return name ? { table: { query: { schema, name }, every: 60 } } : { tables: { query: { search: text, sort, skip }, every: 15 } };
+    return {
+      databases: { every: 15 },
+      table: tab !== 'editor' && name && { query: { database, schema, name }, every: 60 },
+      tables: tab !== 'editor' && !name && { query: { database, search: text, sort, skip }, every: 15 },
+    };
   },
   show: (answers, choices) => [
-    tabs({ tables: 'Tables', keys: 'Keys', editor: 'SQL editor' }),
+    h('div.toolbar', { key: 'views' }, tabs({ tables: 'Tables', keys: 'Keys', editor: 'SQL editor' }, { database: choices.database }),
+      choices.tab !== 'keys' && chooser(answers.databases, choices)),
     choices.tab === 'editor' ? editor() : choices.tab === 'keys' ? keys(answers.keys, choices)
       : choices.table ? definition(answers.table, choices) : tables(answers.tables, choices),
   ],

@@ -1,15 +1,24 @@
 // An action is previewed (a dry run) in a modal dialog, and runs only after the user has confirmed what the preview says.
-import { h, patch } from './dom.js';
+import { h, noteFocus, patch } from './dom.js';
 import { post, refresh, user } from './server.js';
 import { button, note } from './widgets.js';
 
 const dialog = document.getElementById('dialog');
 let latest = 0;
 
+// A button can take the place of another, so the second half of a double click, or a key that is held down, must not press it.
+dialog.addEventListener('click', event => {
+  if (event.detail < 2 || !event.target.closest('button')) return;
+  event.preventDefault();
+  event.stopPropagation();
+}, true);
+dialog.addEventListener('keydown', event => { if (event.repeat && event.key === 'Enter') event.preventDefault(); });
+
 // Returns the action's button, or null in a read-only console. The options are { isDangerous, warning, field }, where `field` is
 // { name, label, value, hint, options } for an action that needs one more argument.
 export const action = (label, title, name, request, options = {}) => user().allowActions
-  ? button(label, () => begin(title, label, name, request, options), { 'aria-label': title, class: options.isDangerous && 'danger' })
+  ? button(label, () => begin(title, label, name, request, options),
+    { key: name, 'aria-label': title, class: options.isDangerous && 'danger' })
   : null;
 
 function begin(title, label, name, request, { field, isDangerous, warning }) {
@@ -62,7 +71,15 @@ function close() {
 }
 
 function show(title, content, choice) {
-  if (!dialog.open) dialog.replaceChildren();
+  if (!dialog.open) {
+    const restoreFocus = noteFocus();
+    dialog.replaceChildren();
+    dialog.onclose = () => {
+      if (dialog.open) return;
+      if (dialog.contains(document.activeElement)) document.activeElement.blur();
+      restoreFocus();
+    };
+  }
   dialog.oncancel = () => { latest++; };
   patch(dialog, h('form', { onsubmit: event => { event.preventDefault(); if (choice?.confirm) choice.confirm(); } },
     h('h2', { id: 'dialog-title' }, title), content,

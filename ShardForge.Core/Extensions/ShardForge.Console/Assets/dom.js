@@ -41,12 +41,21 @@ function update(old, next) {
     if (old.data !== next.data) old.data = next.data;
     return;
   }
+  const chosen = next.querySelector(':scope > option[selected]')?.value;
   for (const name of old.getAttributeNames()) if (!next.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of next.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   for (const name of Object.keys({ ...old.handlers, ...next.handlers })) old[name] = next.handlers[name] ?? null;
   old.handlers = next.handlers;
   if (old.type === 'search' && old !== document.activeElement) old.value = next.value;
   patch(old, [...next.childNodes]);
+  if (chosen !== undefined && old.value !== chosen) old.value = chosen;
+}
+
+// Returns a function that gives the focus back to the element that has it now, or to the nearest part of the page that is still there.
+export function noteFocus() {
+  const places = [];
+  for (let each = document.activeElement; each; each = each.parentElement?.closest('[tabindex]')) places.push(each);
+  return () => document.activeElement === document.body && places.find(each => each.isConnected)?.focus({ preventScroll: true });
 }
 
 export const redraw = () => dispatchEvent(new Event('redraw'));

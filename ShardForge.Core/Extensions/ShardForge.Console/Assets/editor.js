@@ -1,5 +1,5 @@
 // The SQL editor. Every text runs read-only first, and one that needs to write runs again after the user has confirmed it.
-import { h, redraw } from './dom.js';
+import { h, link, redraw, route } from './dom.js';
 import { milliseconds, plural } from './format.js';
 import { confirm } from './dialog.js';
 import { post, user } from './server.js';
@@ -10,22 +10,24 @@ let text = '', running = null, last = null, runs = 0;
 
 export function edit(statement) {
   text = statement;
-  location.hash = '#data?tab=editor';
+  location.hash = link({ tab: 'editor', database: route().choices.database });
 }
 
-async function run(prefix = '', mode = 'read', sent = text) {
+async function run(prefix = '', mode = 'read', sent = text, database = route().choices.database) {
   if (running || !sent.trim()) return;
   running = new AbortController();
   redraw();
-  const answer = await post(`sql/${mode}`, { text: prefix + sent }, running.signal);
+  const answer = await post(`sql/${mode}`, { text: prefix + sent, database }, running.signal);
   const needsWrite = mode === 'read' && !prefix && answer.value?.failure?.sqlState === readOnlyTransaction && user().allowActions;
   const cancelled = { error: `The statement was cancelled.${mode === 'write' ? ' It may have been committed before that.' : ''}` };
-  last = needsWrite ? null : { ...running.signal.aborted ? cancelled : answer, sent, prefix, id: ++runs };
+  last = needsWrite ? null : { ...running.signal.aborted ? cancelled : answer, sent, prefix, database, id: ++runs };
   running = null;
   redraw();
   if (needsWrite) {
-    confirm('Run SQL that can change data', [h('pre', sent), note(`This runs as the role ${user().sqlRole}, and is committed.`, 'info')],
-      'Run and commit', () => run('', 'write', sent));
+    const where = database ? `the database ${database}` : 'the default database';
+    confirm('Run SQL that can change data',
+      [h('pre', sent), note(`This runs in ${where} as the role ${user().sqlRole}, and is committed.`, 'info')],
+      'Run and commit', () => run('', 'write', sent, database));
   }
 }
 
@@ -78,6 +80,6 @@ export function editor() {
           button('Explain', () => run('explain ')), button('Explain analyze', () => run('explain analyze ')),
           running ? button('Stop', () => running?.abort(), { class: 'danger' })
             : h('span.muted.small.optional', 'Ctrl+Enter runs the text.')))),
-    last && !running && results(last),
+    last && !running && last.database === route().choices.database && results(last),
   ];
 }

@@ -62,9 +62,9 @@ export default {
   title: 'Metrics',
   icon: 'M4 4v16h16M8 15l4-5 3 3 5-7',
   questions: ({ range, by }) => ({ metrics: { query: { minutes: range === 'hour' ? 60 : 10, nodes: by === 'sum' ? 0 : 1 }, every: 5 } }),
-  show: ({ metrics, status }, { tab, by }) => [
+  show: ({ metrics, status }, { tab, by, range }) => [
     h('div.toolbar',
-      tabs(Object.fromEntries(Object.entries(groups).map(([name, [title]]) => [name, title])), true),
+      tabs(Object.fromEntries(Object.entries(groups).map(([name, [title]]) => [name, title])), { by, range }),
       h('div.tools', switcher('Lines', 'by', { node: 'Each node', sum: 'Cluster' }),
         switcher('Time', 'range', { recent: '10 minutes', hour: '1 hour' }))),
     when(metrics, history => [coverage(history, status),

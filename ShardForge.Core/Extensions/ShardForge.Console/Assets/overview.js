@@ -3,7 +3,7 @@ import { age, ago, bytes, count, duration, milliseconds, plural, rate, seconds, 
 import { coverage, graphs } from './metrics.js';
 import { badge, icon, stat, when, withCode } from './widgets.js';
 
-const problemsMax = 20, blockedSeconds = 5, slowSeconds = 600;
+const problemsMax = 20, slowSeconds = 600;
 
 const verdicts = {
   Healthy: ['good', 'M5 12.5l4.5 4.5L19 7.5', 'Every shard has a leader, and no node reports a problem.'],
@@ -16,19 +16,18 @@ const problem = (label, tone, text, remedy) =>
 
 // Blocked sessions and slow statements do not change the cluster's health, but they are often why somebody opens this page.
 function sqlProblems(sessions, slow) {
-  const blocked = sessions?.value?.items.filter(session => session.blockedBy.length > 0 && age(session.queryStart) >= blockedSeconds)
-    .toSorted((a, b) => age(b.queryStart) - age(a.queryStart)) ?? [];
+  const blocked = sessions?.value?.items ?? [];
   const recent = slow?.value?.items.filter(statement => age(statement.at) < slowSeconds)
     .toSorted((a, b) => b.milliseconds - a.milliseconds) ?? [];
   const gap = sessions?.error ?? slow?.error ?? sessions?.value?.warnings[0] ?? slow?.value?.warnings[0];
   return [
     blocked.length > 0 && problem('SQL', 'warn',
-      `${plural(blocked.length, 'session is', 'sessions are')} blocked. Session ${blocked[0].processId} waits for session `
+      `${plural(sessions.value.total, 'session is', 'sessions are')} blocked. Session ${blocked[0].processId} waits for session `
         + `${blocked[0].blockedBy.join(' and ')}, in a statement that began ${duration(age(blocked[0].queryStart))} ago.`,
       ['End the blocking transaction, or ', h('a', { href: '#activity?tab=sessions' }, 'terminate its session'), '.']),
     recent.length > 0 && problem('SQL', 'info',
-      `${plural(recent.length, 'statement was', 'statements were')} slow in the last ten minutes. The slowest took `
-        + `${milliseconds(recent[0].milliseconds)} on ${recent[0].node}, ${ago(recent[0].at)}.`,
+      `${plural(Math.max(slow.value.total, recent.length), 'statement was', 'statements were')} slow in the last ten minutes. `
+        + `The slowest took ${milliseconds(recent[0].milliseconds)} on ${recent[0].node}, ${ago(recent[0].at)}.`,
       ['Find it among the ', h('a', { href: '#activity?tab=slow' }, 'slow statements'), ', and run it with EXPLAIN ANALYZE.']),
     gap && problem('SQL', null, 'There may be blocked sessions or slow statements that this node cannot see.', gap),
   ];

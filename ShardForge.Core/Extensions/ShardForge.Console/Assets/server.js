@@ -26,7 +26,8 @@ async function load(address, entry, every) {
   try {
     entry.answer = { ...await send(address, { signal: AbortSignal.timeout(20000) }), at: Date.now() };
   } catch (error) {
-    entry.answer = { ...entry.answer ?? { error: `The node does not answer: ${error.message}` }, lost: error.message };
+    const lost = error.isRefusal ? error.message : `This node does not answer (${error.message}). Try another node.`;
+    entry.answer = { ...entry.answer ?? { error: lost }, lost };
   }
   entry.isLoading = false;
   if (entry.due === Infinity) entry.due = performance.now() + 1000 * ('value' in entry.answer && !entry.answer.lost ? every : 2);
@@ -50,8 +51,13 @@ export async function post(address, body, signal) {
 }
 
 async function send(address, options) {
-  const response = await fetch(new URL(address, root), { cache: 'no-store', ...options });
+  const response = await fetch(new URL(address, root), { cache: 'no-store', redirect: 'manual', ...options });
   if (response.ok) return response.json();
+
+  // The console itself never redirects. The application's authentication does, to its sign-in page.
+  if (response.type === 'opaqueredirect' || response.status === 401) {
+    throw Object.assign(new Error('You are no longer signed in, or no longer admitted. Reload the page to sign in.'), { isRefusal: true });
+  }
   const text = response.headers.get('Content-Type')?.startsWith('text/plain') && await response.text();
-  throw Object.assign(new Error(text || `HTTP status ${response.status}`), { isRefusal: response.status < 500 });
+  throw Object.assign(new Error(text || `The answer had the HTTP status ${response.status}.`), { isRefusal: response.status < 500 });
 }

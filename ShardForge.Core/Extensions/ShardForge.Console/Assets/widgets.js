@@ -10,6 +10,9 @@ export const withCode = text => text.split(/`([^`]+)`/).map((part, i) => i % 2 ?
 export const twoLines = (first, second) => [h('div', first), second && h('div.muted.small', second)];
 export const button = (text, onclick, attributes) => h('button', { type: 'button', onclick, ...attributes }, text);
 
+// The nodes keep 2,048 characters of a statement, or one less if that would split a character.
+export const sql = text => h('code.sql', { tabindex: 0 }, text, text.length >= 2047 && muted('… [cut after 2048 characters]'));
+
 export const card = (title, { hint, tools } = {}, ...content) => h('section.card', { key: title, 'aria-label': title },
   h('div.card-head', h('div', h('h2', title), hint && h('p.muted', hint)), tools && h('div.tools', tools)), content);
 
@@ -29,14 +32,14 @@ export function when(answer, show) {
   return [answer.value.warnings?.length > 0 && note(answer.value.warnings.join(' ')), show(answer.value)];
 }
 
-// Links that set one choice of the page. The first is the default. Tabs usually drop the page's other choices.
+// Links that set one choice of the page. The first is the default. Tabs drop the page's other choices, except those in `kept`.
 function chooser(kind, label, name, options, kept) {
   const chosen = route().choices[name], current = Object.hasOwn(options, chosen) ? chosen : Object.keys(options)[0];
   return h(`nav.${kind}`, { 'aria-label': label }, Object.entries(options).map(([value, text]) =>
     h('a', { href: link({ ...kept, [name]: value }), 'aria-current': value === current && 'true' }, text)));
 }
 
-export const tabs = (options, keeps) => chooser('tabs', 'Views', 'tab', options, keeps ? route().choices : {});
+export const tabs = (options, kept) => chooser('tabs', 'Views', 'tab', options, kept);
 export const switcher = (label, name, options) => chooser('switch', label, name, options, route().choices);
 
 let typing;

@@ -47,7 +47,7 @@ internal static class ActivityRelations
         ["shardforge_slow_statements"] = new SystemRows<SlowExecution>(static server => server.Loaded.Slow!)
         {
             Load = static async (server, run) => server.Loaded.Slow ??=
-                Take(server, await MonitorOf(server).GetSlowAsync(run.Cancellation).ConfigureAwait(false)),
+                Take(server, await MonitorOf(server).GetSlowAsync(run.Cancellation).ConfigureAwait(false)).Kept,
             ["end_time"] = static each => Time(each.At),
             ["node"] = static each => Text(each.Node),
             ["pid"] = static each => Number(each.ProcessId),

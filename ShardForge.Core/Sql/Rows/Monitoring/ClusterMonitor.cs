@@ -26,11 +26,14 @@ internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerB
         CollectAsync(new MonitorRequest(MonitorQuestion.ResetStatements, user, queryId, DatabaseOid: database),
             static answers => answers.Count, cancellationToken);
 
-    /// <summary>Returns the slow statements, newest first.</summary>
-    public Task<Collected<List<SlowExecution>>> GetSlowAsync(CancellationToken cancellationToken) =>
-        CollectAsync(new MonitorRequest(MonitorQuestion.SlowStatements),
-            static answers => answers.SelectMany(static answer => answer.Slow!).OrderBy(static each => each.At).Reverse().ToList(),
-            cancellationToken);
+    /// <summary>Returns the slow statements, newest first, and how many there were within <see cref="SlowStatements.Window"/>.</summary>
+    public Task<Collected<(List<SlowExecution> Kept, long Count)>> GetSlowAsync(CancellationToken cancellationToken)
+    {
+        DateTimeOffset from = client.Context.TimeProvider.GetUtcNow() - SlowStatements.Window;
+        return CollectAsync(new MonitorRequest(MonitorQuestion.SlowStatements), answers => (
+            answers.SelectMany(static answer => answer.Slow!).OrderBy(static each => each.At).Reverse().ToList(),
+            answers.Sum(answer => answer.SlowCount ?? answer.Slow!.Count(each => each.At > from))), cancellationToken);
+    }
 
     public Task<Collected<Dictionary<UsageKey, RelationUsage>>> GetUsageAsync(CancellationToken cancellationToken) =>
         CollectAsync(new MonitorRequest(MonitorQuestion.Usage), static answers =>

@@ -35,6 +35,9 @@ internal sealed record MonitorAnswer
 
     public List<SlowExecution>? Slow { get; init; }
 
+    /// <summary>The number of slow statements within <see cref="SlowStatements.Window"/>. A node of 0.6 leaves it out.</summary>
+    public long? SlowCount { get; init; }
+
     public List<RelationUsage>? Usage { get; init; }
 
     public List<IndexSize>? Sizes { get; init; }
@@ -46,7 +49,7 @@ internal sealed record MonitorAnswer
 
 /// <summary>One execution of a statement that was slow. <paramref name="SqlState"/> is null if it succeeded.</summary>
 internal sealed record SlowExecution(DateTimeOffset At, string Node, int ProcessId, uint UserOid, string User, long QueryId, string Query,
-    string? Parameters, double Milliseconds, long Rows, long RowsRead, string? SqlState);
+    string? Parameters, double Milliseconds, long Rows, long RowsRead, string? SqlState, string? Database);
 
 /// <summary>What was collected from the nodes, with one sentence for each part of the cluster that is missing from it.</summary>
 internal sealed record Collected<T>(T Value, List<string> Warnings);

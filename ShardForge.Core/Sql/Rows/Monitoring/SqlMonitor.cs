@@ -19,11 +19,9 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
     /// <summary>A statement that takes this long is kept among the slow ones, even if it is not logged.</summary>
     public const double SlowMilliseconds = 1_000;
 
-    private const int SlowMax = 100;
-
     private readonly StoreClient _client;
     private readonly SizeSurvey _sizes;
-    private readonly Queue<SlowExecution> _slow = new();
+    private readonly SlowStatements _slow = new();
     private readonly Lock _gate = new();
     private ulong _stateVersion;
 
@@ -80,13 +78,7 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
 
     public void AddSlow(SlowExecution slow, bool isLogged)
     {
-        lock (_gate)
-        {
-            if (_slow.Count == SlowMax)
-                _slow.Dequeue();
-            _slow.Enqueue(slow);
-        }
-
+        _slow.Add(slow);
         if (isLogged)
         {
             LogSlow(Logger, NodeId, Math.Round(slow.Milliseconds, 3), LogText.Escape(slow.User), slow.ProcessId, slow.SqlState ?? "00000",
@@ -117,8 +109,7 @@ internal sealed partial class SqlMonitor : IPeerRequestHandler
                 Statements.Reset(request.UserOid, request.DatabaseOid, request.QueryId);
                 return new MonitorAnswer();
             case MonitorQuestion.SlowStatements:
-                lock (_gate)
-                    return new MonitorAnswer { Slow = [.. _slow] };
+                return _slow.Read(_client.Context.TimeProvider.GetUtcNow());
             case MonitorQuestion.Usage:
                 // Reading the statements adds their untimed calls to the usage.
                 Statements.Read();

@@ -28,7 +28,7 @@ internal sealed class StatementTable(NodeUsage usage, TimeProvider time)
 
     public StatementEntry? Find(Role user, DatabaseId database, long queryId) => _entries.GetValueOrDefault((user.Oid, database, queryId));
 
-    public StatementEntry Add(Role user, DatabaseId database, long queryId, string normalized)
+    public StatementEntry Add(Role user, DatabaseId database, string databaseName, long queryId, string normalized)
     {
         lock (_gate)
         {
@@ -41,8 +41,8 @@ internal sealed class StatementTable(NodeUsage usage, TimeProvider time)
             }
 
             _count++;
-            return _entries[(user.Oid, database, queryId)] =
-                new StatementEntry(new StatementTotals(user.Oid, user.Name, queryId, normalized) { Database = database }, usage);
+            return _entries[(user.Oid, database, queryId)] = new StatementEntry(
+                new StatementTotals(user.Oid, user.Name, queryId, normalized) { Database = database, DatabaseName = databaseName }, usage);
         }
     }
 

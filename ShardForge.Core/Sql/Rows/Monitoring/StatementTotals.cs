@@ -7,6 +7,9 @@ internal sealed record StatementTotals(uint UserOid, string User, long QueryId, 
 {
     public DatabaseId Database { get; init; }
 
+    /// <summary>The database's name at the first call. A node of 0.6 leaves it out.</summary>
+    public string? DatabaseName { get; init; }
+
     public long Calls { get; set; }
 
     public double Time { get; set; }
@@ -44,6 +47,7 @@ internal sealed record StatementTotals(uint UserOid, string User, long QueryId, 
     /// <summary>Returns the sum of the totals that several nodes have for one statement.</summary>
     public static StatementTotals Sum(IEnumerable<StatementTotals> parts) => parts.Aggregate(static (sum, other) => sum with
     {
+        DatabaseName = sum.DatabaseName ?? other.DatabaseName,
         Calls = sum.Calls + other.Calls,
         Time = sum.Time + other.Time,
         Squares = sum.Squares + other.Squares,

@@ -18,7 +18,7 @@ internal static class DdlEvents
             return;
         store.Client.Events.WriteDdl(store.Transaction, store.CatalogAt,
             StatementText.WithoutPasswords(parsed.Text, EventHistory.TextLengthMax), session.Settings.Identity.CurrentUser.Name,
-            StatementClasses.IsAboutAccess(parsed.Statement));
+            session.DatabaseName, StatementClasses.IsAboutAccess(parsed.Statement));
         session.Audit.NoteDdl(store, parsed.Text);
     }
 

@@ -160,7 +160,7 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
         if (state is not null)
             _session.Audit.Fail(state, error!, _shape, _user);
         else
-            _shape.GetEntry(monitor.Statements, _user, _session.Engine.Database)
+            _shape.GetEntry(monitor.Statements, _user, _session.Engine.Database, _session.DatabaseName)
                 .Add(milliseconds, _rows, rowsRead, _roundTrips?.Count ?? 0, retries, scanned);
         if (_span is not null || Meter.WantsStatements)
             Meter.EndStatement(_shape.Operation, duration, _span, state);
@@ -169,7 +169,7 @@ internal sealed class StatementMeasure : IAsyncEnumerable<List<SqlValue[]>>, IAs
             return;
         monitor.AddSlow(new SlowExecution(Time.GetUtcNow(), monitor.NodeId, _session.ProcessId, _user.Oid, _user.Name, _shape.QueryId,
             StatementText.WithoutPasswords(_shape.Text, StatementTable.TextLengthMax), ShowParameters(_session, _shape, _parameters),
-            milliseconds, _rows, rowsRead, state), isLogged);
+            milliseconds, _rows, rowsRead, state, _session.DatabaseName), isLogged);
     }
 
     /// <summary>Returns a statement's parameters for a log, or null if they are not to be shown.</summary>

@@ -48,8 +48,9 @@ internal sealed class StatementShape(ParsedStatement parsed, IReadOnlyDictionary
     public StatementEntry? FindEntry(Role user, DatabaseId database) =>
         _entry is { IsRemoved: false } entry && entry.UserOid == user.Oid && entry.Database == database ? entry : null;
 
-    public StatementEntry GetEntry(StatementTable table, Role user, DatabaseId database) =>
-        FindEntry(user, database) ?? (_entry = table.Find(user, database, QueryId) ?? table.Add(user, database, QueryId, NormalizedText));
+    public StatementEntry GetEntry(StatementTable table, Role user, DatabaseId database, string databaseName) =>
+        FindEntry(user, database)
+        ?? (_entry = table.Find(user, database, QueryId) ?? table.Add(user, database, databaseName, QueryId, NormalizedText));
 
     private Normalized Normalize(int lengthMax)
     {
