@@ -188,29 +188,6 @@ internal sealed class RaftTransitionTests
         await (hasRoom ? asked.Task.WaitAsync(Patience) : AssertPendingAsync(asked.Task));
     }
 
-    [Category("Slow")]
-    [Test]
-    public async Task R42_A_learner_that_cannot_convert_gets_no_files_of_an_engine_that_is_newer_than_it([Values] bool isNewer)
-    {
-        await using DotNextHarness harness = await CreateAsync(2, options: Options(), members: 1);
-        HookedStateMachine machine = new(harness.Machine(0)) { SnapshotConverter = new Converter(isNewer) };
-        await harness.WriteAsync("a");
-        await harness.Group(0).DisposeAsync();
-        harness.Machine(0).Recover(harness.Log(0).Generation);
-        RaftGroup leader = await ReopenAsync(harness, 0, machine);
-        await leader.WaitUntilAppliedAsync(harness.Log(0).LastIndex, default).AsTask().WaitAsync(Patience);
-        await harness.OpenAsync(1, new());
-        using CancellationTokenSource givenUp = new();
-
-        Task catchUp = leader.CatchUpAsync(leader.Status.Term, new(IdOf(1), NodeOf(1)), givenUp.Token).AsTask();
-        await harness.WaitUntilAsync(
-            () => harness.Machine(0).SnapshotsWritten > 0 && leader.Node.OutgoingSnapshots.Count == 0, "the first attempt to end");
-        await givenUp.CancelAsync();
-        await ErrorOfAsync(catchUp);
-
-        Assert.That(harness.Log(1).Generation, Is.EqualTo(isNewer ? 1 : 2));
-    }
-
     private static SnapshotResult ResultOf(RaftAnswer answer) => (SnapshotResult)answer.Body.Span[0];
 
     // Holds the lock under which a replica changes its role or its members, until the result is completed.
@@ -249,19 +226,5 @@ internal sealed class RaftTransitionTests
         await leader.BeginSnapshotAsync(term: 2, transfer: 1, index: 10, indexTerm: 2);
         foreach ((string name, string text) in new[] { ("index", "10"), ("deep/commands", ""), ("empty", "") })
             Assert.That(ResultOf(await leader.SendChunkAsync(2, 1, name, 0, text)), Is.EqualTo(SnapshotResult.Accepted));
-    }
-
-    private sealed class Converter(bool isNewer) : ISnapshotConverter
-    {
-        public string Engine => "own";
-
-        public bool NeedsConvertingFollower => isNewer;
-
-        public ValueTask<ISnapshotExport> ExportAsync(string directory, CancellationToken cancellationToken) =>
-            throw new NotSupportedException();
-
-        public ISnapshotImport Import(long generation) => throw new NotSupportedException();
-
-        public void CheckFiles(long generation) => throw new NotSupportedException();
     }
 }

@@ -194,8 +194,6 @@ internal sealed class SnapshotReceiverTests
 
         public string Engine => "own";
 
-        public bool NeedsConvertingFollower => false;
-
         public ValueTask<ISnapshotExport> ExportAsync(string directory, CancellationToken cancellationToken) =>
             throw new NotSupportedException();
 

@@ -44,7 +44,6 @@ public sealed record ClusterOverview
     public IReadOnlyList<string> Problems { get; init; } = [];
 
     /// <summary>The same problems as <see cref="Problems"/>, with their kinds, severities and remedies apart.</summary>
-    /// <remarks>A node of an older version leaves this list empty.</remarks>
     public IReadOnlyList<HealthProblem> ProblemDetails
     {
         get => field ?? [];
@@ -133,13 +132,13 @@ public sealed record NodeStatistics
     /// <summary>The time of the sample, by the node's own clock.</summary>
     public DateTimeOffset At { get; init; }
 
-    /// <summary>The seconds since the node was opened, or null for a node of an older version.</summary>
+    /// <summary>The seconds since the node was opened.</summary>
     public double? UptimeSeconds { get; init; }
 
-    /// <summary>The number of CPUs that the node's process may use, or null for a node of an older version.</summary>
+    /// <summary>The number of CPUs that the node's process may use.</summary>
     public int? CpuCount { get; init; }
 
-    /// <summary>The CPU time of the whole process in seconds, including its application, or null for a node of an older version.</summary>
+    /// <summary>The CPU time of the whole process in seconds, including its application.</summary>
     public double? CpuSeconds { get; init; }
 
     /// <summary>
@@ -147,10 +146,10 @@ public sealed record NodeStatistics
     /// </summary>
     public double? CpuUsage { get; init; }
 
-    /// <summary>The resident memory (working set) of the whole process in bytes, or null for a node of an older version.</summary>
+    /// <summary>The resident memory (working set) of the whole process in bytes.</summary>
     public long? MemoryBytes { get; init; }
 
-    /// <summary>The memory that the process may use in bytes, by the GC's limit, or null for a node of an older version.</summary>
+    /// <summary>The memory that the process may use in bytes, by the GC's limit.</summary>
     public long? MemoryLimitBytes { get; init; }
 
     /// <summary>The node's memory budget in bytes, which the parts in <see cref="Memory"/> share, or null if it has none.</summary>
@@ -169,7 +168,7 @@ public sealed record NodeStatistics
     /// <summary>The free space on the data volume in bytes, or null if it is unknown.</summary>
     public long? DiskFreeBytes { get; init; }
 
-    /// <summary>The name of the node's storage engine, such as <c>lsm</c>, or null for a node of an older version.</summary>
+    /// <summary>The name of the node's storage engine, such as <c>lsm</c>.</summary>
     public string? StorageEngine { get; init; }
 
     /// <summary>The node's directories, beginning with its data directory. The list is empty if the data is in memory.</summary>
@@ -185,7 +184,7 @@ public sealed record NodeStatistics
     /// <summary>The size of the replicas' data in bytes: their files, and their write buffers that are not flushed yet.</summary>
     public long DataBytes { get; init; }
 
-    /// <summary>The bytes that the write-ahead log retains, or null for a node of an older version.</summary>
+    /// <summary>The bytes that the write-ahead log retains.</summary>
     public long? LogBytes { get; init; }
 
     /// <summary>The size of the node's SSTables in cold storage, which <see cref="DataBytes"/> leaves out, or null without it.</summary>

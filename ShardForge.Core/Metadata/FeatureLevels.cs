@@ -32,17 +32,8 @@ internal static class FeatureLevels
     /// </summary>
     public const int Release07 = 8;
 
-    /// <summary>The extension vector, with its types and indexes.</summary>
-    public const int Vectors = Release05;
-
-    /// <summary>Publications and replication slots (R170).</summary>
-    public const int Publications = Release05;
-
     /// <summary>A node tells its earlier runs in each handshake (R38), also before it has raised the level.</summary>
     public const int LogEnds = Release05;
-
-    /// <summary>Indexes and partition keys that record the settings with which they are computed, such as a time zone.</summary>
-    public const int IndexSettings = Release06;
 
     /// <summary>Index entries that are computed with the results that 0.7 has corrected, such as those of a numeric power.</summary>
     public const int CorrectedIndexes = Release07;
@@ -53,32 +44,11 @@ internal static class FeatureLevels
     /// <summary>Commit timestamps that are rounded up to the next one that the oracle can issue (R174).</summary>
     public const int SpacedCommits = Release06;
 
-    /// <summary>The messages of <c>pg_logical_emit_message</c>, which a stream of version 0.5 would leave out.</summary>
-    public const int LogicalMessages = Release06;
-
     /// <summary>SSTables of format 3, with a partitioned index and the bounds of their timestamps. Snapshots carry them.</summary>
     public const int PartitionedTables = Release06;
 
     /// <summary>No link between nodes is plain. Below this level, a node falls back to one for a peer of version 0.6.</summary>
     public const int EncryptedLinks = Release07;
-
-    /// <summary>The type macaddr8.</summary>
-    public const int MacAddress8Type = Release06;
-
-    /// <summary>Hash indexes whose keys have a digest in place of a long value.</summary>
-    public const int HashDigests = Release06;
-
-    /// <summary>A pushdown that reads no column may run on the entries of an index. It is enough that all nodes support this.</summary>
-    public const int CountedIndexEntries = Release06;
-
-    /// <summary>Vector indexes with a tree for each band of lengths, and with a version in their totals.</summary>
-    public const int VectorBands = Release06;
-
-    /// <summary>Vectors of more than 2,000 bytes that are stored apart from their rows, as large values are (R147).</summary>
-    public const int VectorsApart = Release06;
-
-    /// <summary>A page of a change feed that tells which changes replace a value (R251).</summary>
-    public const int ReplacedValues = Release06;
 
     /// <summary>Purges that erase the copies of rows too (R264). It is enough that all nodes support this.</summary>
     public const int PurgedCopies = Release07;

@@ -236,7 +236,7 @@ internal sealed class StoreClient
             ProgressInterval = options.ProgressInterval,
             Demand = options.Demand,
             MayOmit = mayOmit,
-            TellsReplaced = options.WantsReplaced && _context.Features.IsAgreed(FeatureLevels.ReplacedValues),
+            TellsReplaced = options.WantsReplaced,
             PageBytesMax = _context.Limits.ScanPageBytesMax,
         }, ranges);
         using OpenFeeds.Reader reader = _context.Feeds.Open();

@@ -30,8 +30,8 @@ namespace ShardForge.Consensus.Messages;
 /// pin log          | the last index that may be dropped 8 |                        answer | |
 ///   term           0 in a chunk or install of a sender that no longer leads, and in the last two kinds; all since feature level 7
 ///   transfer       0 in a begin only asks whether a snapshot would be accepted; bytes is then the previous snapshot's size, or 0
-///   engine, form   the leader's storage engine, and the SnapshotForm that the follower wants. Older builds omit and ignore both, and so
-///                  do inquiries and the metadata group
+///   engine, form   the leader's storage engine, and the SnapshotForm that the follower wants. Inquiries and the metadata group omit
+///                  both
 ///   crc            CRC-32C of the chunk's bytes; in an install, of all bytes in the order in which they were sent
 /// </code>
 /// One-way messages that batch many groups use <see cref="RaftShipment"/>. The link's frame carries the checksum. An unknown version or
@@ -303,7 +303,7 @@ internal enum SnapshotResult : byte
 /// <summary>The form in which a follower wants a snapshot. The values are sent on the wire and must never be reused.</summary>
 internal enum SnapshotForm : byte
 {
-    /// <summary>The follower's build cannot convert snapshots, or the leader did not name its engine.</summary>
+    /// <summary>The leader did not name its engine.</summary>
     Unstated = 0,
 
     /// <summary>The follower has the leader's storage engine, and takes its files.</summary>

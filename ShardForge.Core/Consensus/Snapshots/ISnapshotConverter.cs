@@ -9,9 +9,6 @@ internal interface ISnapshotConverter
     /// <summary>The name of this replica's engine.</summary>
     string Engine { get; }
 
-    /// <summary>Whether the engine is newer than the conversion, so that a follower that cannot convert does not have it.</summary>
-    bool NeedsConvertingFollower { get; }
-
     /// <summary>Opens a snapshot that this replica wrote, to read it as a stream. That may change the snapshot's files.</summary>
     ValueTask<ISnapshotExport> ExportAsync(string directory, CancellationToken cancellationToken);
 

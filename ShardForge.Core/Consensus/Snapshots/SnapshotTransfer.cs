@@ -26,9 +26,6 @@ internal sealed class SnapshotTransfer(RaftGroup group, RaftPeer peer, RaftSnaps
     /// <summary>The file name under which the chunks of a stream are sent.</summary>
     private const string StreamName = "entries";
 
-    /// <summary>The pause after finding a follower that needs an upgrade, since each attempt writes a snapshot.</summary>
-    private static readonly TimeSpan s_outdatedPause = TimeSpan.FromSeconds(1);
-
     /// <summary>How long a step is retried that reaches the follower's node and is refused there, as after its restart.</summary>
     private static readonly TimeSpan s_refusalLimit = TimeSpan.FromSeconds(1);
 
@@ -86,11 +83,7 @@ internal sealed class SnapshotTransfer(RaftGroup group, RaftPeer peer, RaftSnaps
             _form = answer.Body.Length > 1 ? (SnapshotForm)answer.Body.Span[1] : SnapshotForm.Unstated;
         }
 
-        if (_form != SnapshotForm.Unstated || converter is not { NeedsConvertingFollower: true })
-            return true;
-        await Task.Delay(s_outdatedPause, _stopping).ConfigureAwait(false);
-        throw new ReplicaUnavailableException(
-            $"Node {peer.Member.NodeId} runs a version that cannot take a snapshot of the engine '{converter.Engine}'. Upgrade it.");
+        return true;
     }
 
     private async ValueTask<bool> SendContentAsync(IReadOnlyList<(string Name, long Bytes)> files, ISnapshotConverter? converter)

@@ -22,8 +22,6 @@ internal sealed class SnapshotConverter(ReplicaCore core) : ReplicaPart(core), I
 
     public string Engine => Options.StorageEngine.Name;
 
-    public bool NeedsConvertingFollower => Options.StorageEngine is IAddOnEngineFactory;
-
     public async ValueTask<ISnapshotExport> ExportAsync(string directory, CancellationToken cancellationToken) =>
         new Exporter(await OpenAsync(directory, cancellationToken).ConfigureAwait(false));
 

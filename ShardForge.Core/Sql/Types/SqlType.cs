@@ -68,9 +68,6 @@ internal sealed class SqlType : IEquatable<SqlType>
     /// <summary>The OID of the array type over this type, or 0 if there is none.</summary>
     public uint ArrayOid { get; init; }
 
-    /// <summary>The feature level from which all nodes know a built-in type, or 0 if every version with SQL does.</summary>
-    public int Level { get => Element?.Level ?? field; init; }
-
     public required TypeFormat Format { get; init; }
 
     public string Schema { get; init; } = "pg_catalog";

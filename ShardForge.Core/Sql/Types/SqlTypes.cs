@@ -1,7 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.TextSearch;
-using static ShardForge.Metadata.FeatureLevels;
 
 namespace ShardForge.Sql.Types;
 
@@ -54,27 +53,27 @@ internal static class SqlTypes
     };
 
     public static readonly SqlType Xid = Of("xid", 28, 1011, TypeCategory.User, new OidFormat("xid"), length: 4);
-    public static readonly SqlType Cid = Of("cid", 29, 1012, TypeCategory.User, new OidFormat("cid"), length: 4, since: Release03);
-    public static readonly SqlType Lsn = Of("pg_lsn", 3220, 3221, TypeCategory.User, new LsnFormat(), length: 8, since: Release03);
-    public static readonly SqlType Xml = Of("xml", 142, 143, TypeCategory.User, new XmlFormat(), since: Release03);
-    public static readonly SqlType Point = Of("point", 600, 1017, TypeCategory.Geometric, new PointFormat(), length: 16, since: Release03);
+    public static readonly SqlType Cid = Of("cid", 29, 1012, TypeCategory.User, new OidFormat("cid"), length: 4);
+    public static readonly SqlType Lsn = Of("pg_lsn", 3220, 3221, TypeCategory.User, new LsnFormat(), length: 8);
+    public static readonly SqlType Xml = Of("xml", 142, 143, TypeCategory.User, new XmlFormat());
+    public static readonly SqlType Point = Of("point", 600, 1017, TypeCategory.Geometric, new PointFormat(), length: 16);
 
     /// <summary>The other geometric types.</summary>
     public static readonly IReadOnlyList<SqlType> Shapes =
     [
-        Of("lseg", 601, 1018, TypeCategory.Geometric, new ShapeFormat("lseg"), length: 32, since: Release03),
-        Of("path", 602, 1019, TypeCategory.Geometric, new ShapeFormat("path"), since: Release03),
-        Of("box", 603, 1020, TypeCategory.Geometric, new ShapeFormat("box"), length: 32, since: Release03),
-        Of("polygon", 604, 1027, TypeCategory.Geometric, new ShapeFormat("polygon"), since: Release03),
-        Of("line", 628, 629, TypeCategory.Geometric, new ShapeFormat("line"), length: 24, since: Release03),
-        Of("circle", 718, 719, TypeCategory.Geometric, new ShapeFormat("circle"), length: 24, since: Release03),
+        Of("lseg", 601, 1018, TypeCategory.Geometric, new ShapeFormat("lseg"), length: 32),
+        Of("path", 602, 1019, TypeCategory.Geometric, new ShapeFormat("path")),
+        Of("box", 603, 1020, TypeCategory.Geometric, new ShapeFormat("box"), length: 32),
+        Of("polygon", 604, 1027, TypeCategory.Geometric, new ShapeFormat("polygon")),
+        Of("line", 628, 629, TypeCategory.Geometric, new ShapeFormat("line"), length: 24),
+        Of("circle", 718, 719, TypeCategory.Geometric, new ShapeFormat("circle"), length: 24),
     ];
 
-    public static readonly SqlType Xid8 = Of("xid8", 5069, 271, TypeCategory.User, new Xid8Format(), length: 8, since: Release03);
-    public static readonly SqlType Snapshot = Of("pg_snapshot", 5038, 5039, TypeCategory.User, new SnapshotFormat(), since: Release03);
+    public static readonly SqlType Xid8 = Of("xid8", 5069, 271, TypeCategory.User, new Xid8Format(), length: 8);
+    public static readonly SqlType Snapshot = Of("pg_snapshot", 5038, 5039, TypeCategory.User, new SnapshotFormat());
     public static readonly SqlType TxidSnapshot =
-        Of("txid_snapshot", 2970, 2949, TypeCategory.User, new SnapshotFormat(), since: Release03);
-    public static readonly SqlType Tid = Of("tid", 27, 1010, TypeCategory.User, new TidFormat(), length: 6, since: Release03);
+        Of("txid_snapshot", 2970, 2949, TypeCategory.User, new SnapshotFormat());
+    public static readonly SqlType Tid = Of("tid", 27, 1010, TypeCategory.User, new TidFormat(), length: 6);
     public static readonly SqlType Json = Of("json", 114, 199, TypeCategory.User, new JsonFormat());
     public static readonly SqlType Float4 = Of("float4", 700, 1021, TypeCategory.Numeric, new FloatFormat(isSingle: true), "real", 4);
 
@@ -152,12 +151,12 @@ internal static class SqlTypes
 
     public static readonly SqlType Cidr = Of("cidr", 650, 651, TypeCategory.Network, new NetworkFormat(isNetwork: true));
     public static readonly SqlType MacAddress =
-        Of("macaddr", 829, 1040, TypeCategory.User, new MacAddressFormat(), length: 6, since: Release03);
+        Of("macaddr", 829, 1040, TypeCategory.User, new MacAddressFormat(), length: 6);
     public static readonly SqlType MacAddress8 =
-        Of("macaddr8", 774, 775, TypeCategory.User, new MacAddress8Format(), length: 8, since: MacAddress8Type);
-    public static readonly SqlType Money = Of("money", 790, 791, TypeCategory.Numeric, new MoneyFormat(), length: 8, since: Release03);
+        Of("macaddr8", 774, 775, TypeCategory.User, new MacAddress8Format(), length: 8);
+    public static readonly SqlType Money = Of("money", 790, 791, TypeCategory.Numeric, new MoneyFormat(), length: 8);
     public static readonly SqlType Numeric = Of("numeric", 1700, 1231, TypeCategory.Numeric, new NumericFormat());
-    public static readonly SqlType RefCursor = Of("refcursor", 1790, 2201, TypeCategory.User, new TextFormat(), since: Release03);
+    public static readonly SqlType RefCursor = Of("refcursor", 1790, 2201, TypeCategory.User, new TextFormat());
     public static readonly SqlType RegClass = Of(
         "regclass", 2205, 2210, TypeCategory.Numeric, new ObjectNameFormat(NamedKind.Relation), length: 4);
     public static readonly SqlType RegType = Of(
@@ -172,18 +171,18 @@ internal static class SqlTypes
     public static readonly SqlType RegProcedure = Of("regprocedure", 2202, 2207, TypeCategory.Numeric,
         new ObjectNameFormat(NamedKind.Procedure), length: 4);
     public static readonly SqlType RegOper = Of("regoper", 2203, 2208, TypeCategory.Numeric,
-        new ObjectNameFormat(NamedKind.Symbol), length: 4, since: Release03);
+        new ObjectNameFormat(NamedKind.Symbol), length: 4);
     public static readonly SqlType RegOperator = Of("regoperator", 2204, 2209, TypeCategory.Numeric,
-        new ObjectNameFormat(NamedKind.Operator), length: 4, since: Release03);
+        new ObjectNameFormat(NamedKind.Operator), length: 4);
     public static readonly SqlType RegCollation = Of("regcollation", 4191, 4192, TypeCategory.Numeric,
         new ObjectNameFormat(NamedKind.Collation), length: 4);
 
-    public static readonly SqlType TsVector = Of("tsvector", 3614, 3643, TypeCategory.User, new TsVectorFormat(), since: Release03);
-    public static readonly SqlType TsQuery = Of("tsquery", 3615, 3645, TypeCategory.User, new TsQueryFormat(), since: Release03);
+    public static readonly SqlType TsVector = Of("tsvector", 3614, 3643, TypeCategory.User, new TsVectorFormat());
+    public static readonly SqlType TsQuery = Of("tsquery", 3615, 3645, TypeCategory.User, new TsQueryFormat());
     public static readonly SqlType RegConfig = Of("regconfig", 3734, 3735, TypeCategory.Numeric,
-        new TextSearchNameFormat<TextSearchConfiguration>("regconfig"), length: 4, since: Release03);
+        new TextSearchNameFormat<TextSearchConfiguration>("regconfig"), length: 4);
     public static readonly SqlType RegDictionary = Of("regdictionary", 3769, 3770, TypeCategory.Numeric,
-        new TextSearchNameFormat<TextSearchDictionary>("regdictionary"), length: 4, since: Release03);
+        new TextSearchNameFormat<TextSearchDictionary>("regdictionary"), length: 4);
 
     public static readonly SqlType Int4Range = Range("int4range", 3904, 3905, Int4);
     public static readonly SqlType NumRange = Range("numrange", 3906, 3907, Numeric);
@@ -205,26 +204,26 @@ internal static class SqlTypes
 
     // Pseudo-types, for anonymous records and function signatures. No column can have them.
     public static readonly SqlType Record = Of("record", 2249, 2287, TypeCategory.Pseudo, new RecordFormat());
-    public static readonly SqlType CString = Of("cstring", 2275, 1263, TypeCategory.Pseudo, new TextFormat(), length: -2, since: Release03);
+    public static readonly SqlType CString = Of("cstring", 2275, 1263, TypeCategory.Pseudo, new TextFormat(), length: -2);
     public static readonly SqlType Void = Of("void", 2278, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType Trigger = Of("trigger", 2279, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType EventTrigger =
-        Of("event_trigger", 3838, 0, TypeCategory.Pseudo, new TextFormat(), length: 4, since: Release03);
+        Of("event_trigger", 3838, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType DdlCommand =
-        Of("pg_ddl_command", 32, 0, TypeCategory.Pseudo, new DdlCommandFormat(), length: 8, since: Release03);
+        Of("pg_ddl_command", 32, 0, TypeCategory.Pseudo, new DdlCommandFormat(), length: 8);
     public static readonly SqlType Any = Of("any", 2276, 0, TypeCategory.Pseudo, new TextFormat(), "\"any\"", 4);
     public static readonly SqlType AnyElement = Of("anyelement", 2283, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyArray = Of("anyarray", 2277, 0, TypeCategory.Pseudo, new TextFormat());
     public static readonly SqlType AnyRange = Of("anyrange", 3831, 0, TypeCategory.Pseudo, new TextFormat());
-    public static readonly SqlType AnyMultirange = Of("anymultirange", 4537, 0, TypeCategory.Pseudo, new TextFormat(), since: Release03);
+    public static readonly SqlType AnyMultirange = Of("anymultirange", 4537, 0, TypeCategory.Pseudo, new TextFormat());
     public static readonly SqlType AnyNonArray = Of("anynonarray", 2776, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyEnum = Of("anyenum", 3500, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyCompatible = Of("anycompatible", 5077, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyCompatibleArray = Of("anycompatiblearray", 5078, 0, TypeCategory.Pseudo, new TextFormat());
     public static readonly SqlType AnyCompatibleNonArray =
-        Of("anycompatiblenonarray", 5079, 0, TypeCategory.Pseudo, new TextFormat(), length: 4, since: Release03);
+        Of("anycompatiblenonarray", 5079, 0, TypeCategory.Pseudo, new TextFormat(), length: 4);
     public static readonly SqlType AnyCompatibleRange =
-        Of("anycompatiblerange", 5080, 0, TypeCategory.Pseudo, new TextFormat(), since: Release03);
+        Of("anycompatiblerange", 5080, 0, TypeCategory.Pseudo, new TextFormat());
 
     /// <summary>All built-in types except their array types.</summary>
     public static IReadOnlyList<SqlType> All { get; } =
@@ -290,7 +289,6 @@ internal static class SqlTypes
         DisplayName = $"{range.Name[..^"range".Length]}multirange",
         Category = TypeCategory.Range,
         MemberRange = range,
-        Level = Release03,
         Format = new MultirangeFormat(range),
     };
 
@@ -307,14 +305,13 @@ internal static class SqlTypes
 
     private static SqlType Of(
         string name, uint oid, uint arrayOid, TypeCategory category, TypeFormat format, string? displayName = null,
-            short length = -1, int since = 0) => new()
+            short length = -1) => new()
             {
                 Name = name,
                 Oid = oid,
                 ArrayOid = arrayOid,
                 DisplayName = displayName ?? name,
                 Length = length,
-                Level = since,
                 Category = category,
                 Format = format,
             };

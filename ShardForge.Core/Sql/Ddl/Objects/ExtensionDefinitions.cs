@@ -32,8 +32,6 @@ internal sealed class ExtensionDefinitions(DdlContext context)
         if (code == ExtensionFunctions.Statements
             && !context.Catalog.Security.Owns(context.Evaluation.Server!.User, context.Catalog.Database.Oid))
             throw AccessErrors.Denied($"permission denied to create extension \"{create.Name}\"");
-        await context.Store.Client.Context.Features
-            .RequireAsync(code.Level, context.Cancellation, $"Extension {code.Name}").ConfigureAwait(false);
         Authorization.CheckDatabase(context.Evaluation, Privileges.Create);
         string schema = context.SchemaOf(new ObjectName(create.Position, create.Schema, create.Name));
         Dictionary<SqlType, uint> types = [];

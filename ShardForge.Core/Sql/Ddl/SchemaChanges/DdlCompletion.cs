@@ -23,21 +23,8 @@ internal static class DdlCompletion
     {
         (TransactionDdl work, CatalogChange change) = (context.Schema, context.Change);
         await new DefinitionUpdate(context).RunAsync().ConfigureAwait(false);
-        if (change.UsedObjects.Select(static oid => SqlTypes.TryGet(oid, out SqlType? type) ? type : null).MaxBy(static type => type?.Level)
-            is { Level: > FeatureLevels.MinSupported } added)
-        {
-            await context.Store.Client.Context.Features
-                .RequireAsync(added.Level, context.Cancellation, $"Objects that use the type {added}").ConfigureAwait(false);
-        }
-
         foreach (Table table in change.Tables)
             VirtualColumnRules.Require(table);
-        if (change.Tables.Any(static table => table.Indexes.Any(static index => index.Settings is not null)))
-        {
-            await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.IndexSettings, context.Cancellation,
-                "Indexes and partition keys that depend on the session's time zone or formats").ConfigureAwait(false);
-        }
-
         await RequireLevelOfCallsAsync(context).ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())

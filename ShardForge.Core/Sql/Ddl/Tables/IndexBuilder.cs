@@ -88,10 +88,9 @@ internal sealed class IndexBuilder(DdlContext context)
         return WithSettings(table, WithCorrections(WithDigests(index)));
     }
 
-    /// <summary>Lets a hash index take long values, if all nodes can read it then. Its entries have to be computed afterwards.</summary>
-    public TableIndex WithDigests(TableIndex index) =>
-        index.IsHash && context.Store.Client.Context.Features.IsAgreed(FeatureLevels.HashDigests)
-        ? index with { Marks = index.Marks | IndexMarks.Digests } : index;
+    /// <summary>Lets a hash index take long values. Its entries have to be computed afterwards.</summary>
+    public static TableIndex WithDigests(TableIndex index) =>
+        index.IsHash ? index with { Marks = index.Marks | IndexMarks.Digests } : index;
 
     /// <summary>Gives an index the present results, if no older node can read it. Its entries have to be computed afterwards.</summary>
     public TableIndex WithCorrections(TableIndex index) =>
@@ -103,12 +102,7 @@ internal sealed class IndexBuilder(DdlContext context)
     public TableIndex WithSettings(Table table, TableIndex index)
     {
         SettingDependence dependence = table.Storage.LayoutOf(index).Dependence & ~SettingDependence.Session;
-
-        // The defaults are what older nodes compute with, so they are no reason to raise the feature level.
-        bool isImplied = dependence == SettingDependence.None
-            || (IndexSettings.AreSame(dependence, context.Evaluation, EvaluationContext.Default)
-                && !context.Store.Client.Context.Features.IsAgreed(FeatureLevels.IndexSettings));
-        return index with { Settings = isImplied ? null : IndexSettings.Of(dependence, context.Evaluation) };
+        return index with { Settings = dependence == SettingDependence.None ? null : IndexSettings.Of(dependence, context.Evaluation) };
     }
 
     /// <summary>

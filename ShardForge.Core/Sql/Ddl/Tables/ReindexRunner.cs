@@ -59,7 +59,7 @@ internal sealed class ReindexRunner(DdlContext context)
                 continue;
             TableIndex[] indexes = [.. table.Indexes.Select(
                 index => old.Contains(index)
-                    ? new IndexBuilder(context).WithDigests(WithSettings(table, index)) with { StorageId = NoRangeYet } : index)];
+                    ? IndexBuilder.WithDigests(WithSettings(table, index)) with { StorageId = NoRangeYet } : index)];
             await new TableChange(context).RebuildAsync(table, table with { Indexes = indexes }).ConfigureAwait(false);
             context.Store.DroppedKeys.AddRange(old.Select(table.Storage.PrefixOf));
         }

@@ -1,5 +1,4 @@
 using System.Runtime.CompilerServices;
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
@@ -254,10 +253,10 @@ internal sealed class TableScanNode : PlanNode
         return PushDownAsync(program, _range.BuildPrefixes(_table.Storage, seed, run), run, seed);
     }
 
-    // A program that reads no column runs on the entries of an index as well. An older node would take their values for rows.
+    // A program that reads no column runs on the entries of an index as well.
     private bool CanCountEntries(RowStage stage, StatementRun run) =>
         stage.Reduces && NeedsNoColumns && !LooksUpKeys && PushedLimit.Limit is null && Order.Count == 0 && !_range.SkipsFirstColumn
-        && run.Store is StoreView view && view.Owner.Client.Context.Features.AreKnown(FeatureLevels.CountedIndexEntries);
+        && run.Store is StoreView;
 
     private async IAsyncEnumerable<List<SqlValue[]>> PushDownAsync(
         PushdownProgram program, List<byte[]> prefixes, StatementRun run, SqlValue[] seed)

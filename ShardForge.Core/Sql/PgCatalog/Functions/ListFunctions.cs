@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Syntax;
@@ -27,10 +26,10 @@ internal static class ListFunctions
             }
         }
 
-        AddView(catalog.Since(FeatureLevels.Release03), "pg_show_all_settings", "pg_settings");
+        AddView(catalog, "pg_show_all_settings", "pg_settings");
         AddView(catalog, "pg_timezone_names", "pg_timezone_names");
-        AddView(catalog.Since(FeatureLevels.Release03), "pg_timezone_abbrevs", "pg_timezone_abbrevs");
-        catalog.Since(FeatureLevels.Release03).AddRows("aclexplode(aclitem[]) record",
+        AddView(catalog, "pg_timezone_abbrevs", "pg_timezone_abbrevs");
+        catalog.AddRows("aclexplode(aclitem[]) record",
             static _ => static (arguments, context) => arguments[0].Array.Elements.SelectMany(
             item => Explode(item, ServerFunctions.ServerOf(context).Catalog.Security)),
             ("grantor", SqlTypes.Oid), ("grantee", SqlTypes.Oid), ("privilege_type", SqlTypes.Text), ("is_grantable", SqlTypes.Boolean));

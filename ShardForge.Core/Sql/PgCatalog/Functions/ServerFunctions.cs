@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.PgCatalog.Relations;
 using ShardForge.Sql.Syntax;
@@ -28,14 +27,14 @@ internal static class ServerFunctions
         ExtendedStatisticsRelations.AddTo(catalog);
         RowRuleRelations.AddTo(catalog);
         RewriteRelations.AddTo(catalog);
-        EventTriggerRelations.AddTo(catalog.Since(FeatureLevels.Release03));
-        PublicationRelations.AddTo(catalog.Since(FeatureLevels.Publications));
+        EventTriggerRelations.AddTo(catalog);
+        PublicationRelations.AddTo(catalog);
         PartitionRelations.AddTo(catalog);
         ListFunctions.AddTo(catalog);
-        InformationFunctions.AddTo(catalog.Since(FeatureLevels.Release03));
+        InformationFunctions.AddTo(catalog);
         WaitingFunctions.AddTo(catalog);
         TransactionFunctions.AddTo(catalog);
-        ValueFunctions.AddTo(catalog.Since(FeatureLevels.Release03));
+        ValueFunctions.AddTo(catalog);
         ObjectDescriptions.AddTo(catalog);
         NullFunctions.AddTo(catalog);
     }

@@ -1,5 +1,4 @@
 using System.Net;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Catalog.Sessions;
@@ -91,9 +90,9 @@ internal static class SessionFunctions
         Add(catalog, "pg_backend_pid() int4", static (_, server, _) => Number(server.Session.ProcessId));
         Add(catalog, "pg_postmaster_start_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));
         Add(catalog, "pg_conf_load_time() timestamptz", static (_, server, _) => Number(server.OwnSession.Engine.StartedAt));
-        Add(catalog.Since(FeatureLevels.Release03), "current_query() text",
+        Add(catalog, "current_query() text",
             static (_, server, _) => Text(server.OwnSession.CurrentQuery), Volatility.Volatile);
-        Add(catalog.Since(FeatureLevels.Release03), "pg_export_snapshot() text",
+        Add(catalog, "pg_export_snapshot() text",
             static (_, server, _) => Text(server.OwnSession.ExportSnapshot()), Volatility.Volatile);
 
         // pg_dump silently leaves out the rows of unlogged tables if this is true. It empties its search path before it asks.
@@ -103,7 +102,7 @@ internal static class SessionFunctions
         AddConstant(catalog, "pg_jit_available() bool", Flag(false));
 
         // Each statement reads the statistics anew.
-        AddConstant(catalog.Since(FeatureLevels.Release03), "pg_stat_clear_snapshot() void", Text(""));
+        AddConstant(catalog, "pg_stat_clear_snapshot() void", Text(""));
         Add(catalog, "pg_my_temp_schema() oid",
             static (_, server, context) => Number(server.Objects.FindSchema(context.TemporarySchema ?? "")?.Oid ?? 0));
         Add(catalog, "pg_is_other_temp_schema(oid) bool", static (arguments, server, context) => Flag(server.Objects.Schemas

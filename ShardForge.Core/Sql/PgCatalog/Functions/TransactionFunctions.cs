@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
@@ -20,12 +19,12 @@ internal static class TransactionFunctions
         }
 
         WaitingFunctions.Add(catalog, "pg_xact_status(xid8) text");
-        WaitingFunctions.Add(catalog.Since(FeatureLevels.Release03), "txid_status(int8) text");
+        WaitingFunctions.Add(catalog, "txid_status(int8) text");
 
         // The xmin of a row has no order. A call fails only when a row needs it, so that a migration of an empty table runs.
-        catalog.Since(FeatureLevels.Release03).Add("age(xid) int4",
+        catalog.Add("age(xid) int4",
             static (_, _) => throw SqlException.NotSupported("The age of an xid"), Volatility.Stable);
-        catalog.Since(FeatureLevels.Release03).Add("mxid_age(xid) int4",
+        catalog.Add("mxid_age(xid) int4",
             static (_, _) => throw SqlException.NotSupported("The age of an xid"), Volatility.Stable);
         AddSnapshot(catalog, "pg", SqlTypes.Xid8);
         AddSnapshot(catalog, "txid", SqlTypes.Int8);

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
@@ -28,35 +27,35 @@ internal static class WaitingFunctions
         Add(catalog, "pg_cancel_backend(int4) bool");
         Add(catalog, "pg_terminate_backend(int4) bool");
         Add(catalog, "pg_blocking_pids(int4) int4[]");
-        Add(catalog.Since(FeatureLevels.Release03), "pg_isolation_test_session_is_blocked(int4, int4[]) bool");
+        Add(catalog, "pg_isolation_test_session_is_blocked(int4, int4[]) bool");
         Add(catalog, "pg_sleep(float8) void");
-        Add(catalog.Since(FeatureLevels.Release03), "pg_sleep_for(interval) void");
-        Add(catalog.Since(FeatureLevels.Release03), "pg_sleep_until(timestamptz) void");
+        Add(catalog, "pg_sleep_for(interval) void");
+        Add(catalog, "pg_sleep_until(timestamptz) void");
         foreach (string size in (string[])["relation", "table", "indexes", "total_relation"])
             Add(catalog, $"pg_{size}_size(regclass) int8");
         Add(catalog, "pg_relation_size(regclass, text) int8");
-        Add(catalog.Since(FeatureLevels.Release03), "pg_stat_get_live_tuples(oid) int8");
-        Add(catalog.Since(FeatureLevels.Release03), "pg_stat_get_dead_tuples(oid) int8");
+        Add(catalog, "pg_stat_get_live_tuples(oid) int8");
+        Add(catalog, "pg_stat_get_dead_tuples(oid) int8");
         foreach (string key in (string[])["name", "oid"])
         {
             Add(catalog, $"pg_database_size({key}) int8");
             Add(catalog, $"pg_tablespace_size({key}) int8");
         }
 
-        FunctionCatalog slots = catalog.Since(FeatureLevels.Publications);
         foreach (string position in (string[])["lsn", "insert_lsn", "flush_lsn"])
-            Add(slots, $"pg_current_wal_{position}() pg_lsn");
-        Add(slots, "pg_create_logical_replication_slot(slot_name name, plugin name, temporary bool = false, twophase bool = false) record");
-        Add(slots, "pg_replication_slot_advance(slot_name name, upto_lsn pg_lsn) record");
-        Add(slots, "pg_drop_replication_slot(name) void");
+            Add(catalog, $"pg_current_wal_{position}() pg_lsn");
+        Add(catalog,
+            "pg_create_logical_replication_slot(slot_name name, plugin name, temporary bool = false, twophase bool = false) record");
+        Add(catalog, "pg_replication_slot_advance(slot_name name, upto_lsn pg_lsn) record");
+        Add(catalog, "pg_drop_replication_slot(name) void");
         foreach (string content in (string[])["text", "bytea"])
         {
-            Add(catalog.Since(FeatureLevels.LogicalMessages),
+            Add(catalog,
                 $"pg_logical_emit_message(transactional bool, prefix text, message {content}, flush bool = false) pg_lsn");
         }
 
         foreach (string filter in (string[])["", "oid", "oid, oid", "oid, oid, int8"])
-            Add(catalog.Since(FeatureLevels.Release03), $"pg_stat_statements_reset({filter}) void");
+            Add(catalog, $"pg_stat_statements_reset({filter}) void");
     }
 
     public static void Add(FunctionCatalog catalog, string signature, Volatility volatility = Volatility.Volatile) =>

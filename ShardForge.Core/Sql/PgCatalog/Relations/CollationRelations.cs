@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Ddl.Objects;
@@ -37,13 +36,13 @@ internal static class CollationRelations
 
     public static void AddTo(FunctionCatalog catalog)
     {
-        Add(catalog.Since(FeatureLevels.Release03), "pg_collation_actual_version(oid) text",
+        Add(catalog, "pg_collation_actual_version(oid) text",
             static (arguments, server, _) => ActualVersionOf(
             server.Catalog.Collations.Find(OidOf(arguments[0]))
                 ?? throw new SqlException(SqlState.UndefinedObject, $"collation with OID {arguments[0].Integer} does not exist")));
         Add(catalog, "pg_collation_is_visible(oid) bool", static (arguments, server, context) =>
             server.Catalog.Collations.Find(OidOf(arguments[0])) is { } found ? Flag(IsVisible(found, context)) : SqlValue.Null);
-        catalog.Since(FeatureLevels.Release03).AddBound("pg_collation_for(any) text", static types => (_, context) =>
+        catalog.AddBound("pg_collation_for(any) text", static types => (_, context) =>
             !types[0].IsCollatable ? throw new SqlException(SqlState.DatatypeMismatch, $"collations are not supported by type {types[0]}")
             : types[0].Collation == Collation.Indeterminate ? SqlValue.Null
             : Text(NameOf(context.Server!.Catalog.Collations.Find(CollationOf(types[0], context.Server!.Catalog))!, context)),

@@ -1,5 +1,4 @@
 using System.Globalization;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.PgCatalog.Texts;
@@ -59,13 +58,13 @@ internal static class PartitionRelations
                 ? PartitionText.OfKey(table, context, part => CollationRelations.ClauseOf(table, part, context)) : null));
         Add(catalog, "pg_get_partition_constraintdef(oid) text", static (arguments, server, context) =>
             Text(FindTable(arguments[0], server) is { } table ? PartitionText.OfConstraint(server.Catalog, table, context) : null));
-        Add(catalog.Since(FeatureLevels.Release03), "pg_partition_root(regclass) regclass", static (arguments, server, _) =>
+        Add(catalog, "pg_partition_root(regclass) regclass", static (arguments, server, _) =>
             LineOf(arguments[0], server).Select(static each => Number(each.Oid)).LastOrDefault());
         catalog.AddRows("pg_partition_ancestors(regclass) record",
             static _ => static (arguments, context) =>
                 LineOf(arguments[0], ServerOf(context)).Select(static each => new[] { Number(each.Oid) }),
             ("relid", SqlTypes.RegClass));
-        catalog.Since(FeatureLevels.Release03).AddRows("pg_partition_tree(regclass) record", static _ => static (arguments, context) =>
+        catalog.AddRows("pg_partition_tree(regclass) record", static _ => static (arguments, context) =>
             TreeOf(arguments[0], ServerOf(context)),
             ("relid", SqlTypes.RegClass), ("parentrelid", SqlTypes.RegClass), ("isleaf", SqlTypes.Boolean), ("level", SqlTypes.Int4));
     }

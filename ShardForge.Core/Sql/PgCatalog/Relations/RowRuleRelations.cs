@@ -1,5 +1,4 @@
 using System.Text;
-using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -117,7 +116,7 @@ internal static class RowRuleRelations
 
     public static void AddTo(FunctionCatalog catalog)
     {
-        catalog.Since(FeatureLevels.Release03).Add("pg_trigger_depth() int4",
+        catalog.Add("pg_trigger_depth() int4",
             static (_, context) => Number(context.Frame?.TriggerDepth ?? 0), Volatility.Stable);
         Add(catalog, "pg_get_triggerdef(oid, bool?) text", static (arguments, server, context) =>
             Text(ReadAllTriggers(LimitToOwners(server, OidOf(arguments[0])))

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Embeddings;
 using ShardForge.Transactions;
@@ -7,12 +6,11 @@ namespace ShardForge.Sql.Rows.Encodings;
 
 /// <summary>Decides which values a writer stores apart from their rows. By default all stay in their rows.</summary>
 /// <param name="KeyBytesMax">The length of the longest key whose row can have chunks.</param>
-/// <param name="MovesVectors">Whether a vector is stored apart from <see cref="LargeValue.InlineVectorBytesMax"/> on.</param>
-internal readonly record struct LargeValueRule(int KeyBytesMax, bool MovesVectors)
+internal readonly record struct LargeValueRule(int KeyBytesMax)
 {
     public static LargeValueRule Of(TransactionContext context) =>
         context.StoresAsRelease03 || context.Limits.ValueBytesMax < LargeValue.ChunkBytes ? default
-            : new(context.Limits.KeyBytesMax - LargeValue.ExtraKeyBytes, context.Features.IsAgreed(FeatureLevels.VectorsApart));
+            : new(context.Limits.KeyBytesMax - LargeValue.ExtraKeyBytes);
 }
 
 /// <summary>The values that are moved out of a row while it is encoded.</summary>
@@ -21,6 +19,6 @@ internal sealed class MovedValues(LargeValueRule rule) : List<MovedValue>
     /// <summary>Returns this list, or null if the row with that key has to keep all its values.</summary>
     public MovedValues? For(byte[] key) => key.Length <= rule.KeyBytesMax ? this : null;
 
-    public int InlineBytesMaxOf(SqlType type) =>
-        rule.MovesVectors && type.Format is EmbeddingFormat ? LargeValue.InlineVectorBytesMax : LargeValue.InlineBytesMax;
+    public static int InlineBytesMaxOf(SqlType type) =>
+        type.Format is EmbeddingFormat ? LargeValue.InlineVectorBytesMax : LargeValue.InlineBytesMax;
 }

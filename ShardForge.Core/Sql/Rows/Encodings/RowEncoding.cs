@@ -102,7 +102,7 @@ internal static class RowEncoding
             int start = body.WrittenCount;
             StoredValue.Write(body, type, value);
             if (moved is null || body.WrittenCount - start <= LargeValue.InlineVectorBytesMax
-                || body.WrittenCount - start <= moved.InlineBytesMaxOf(type))
+                || body.WrittenCount - start <= MovedValues.InlineBytesMaxOf(type))
             {
                 return null;
             }

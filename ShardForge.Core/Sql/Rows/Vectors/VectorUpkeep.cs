@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using ShardForge.Common;
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -171,8 +170,7 @@ internal sealed class VectorUpkeep(StoreClient client, CatalogReader catalogs)
         byte[][] notes = await ReadNotesAsync(NotesPerCommit).ConfigureAwait(false);
         VectorStore store = new(layout, Snapshot(), cancellationToken);
         VectorTotals totals = await store.ReadTotalsAsync().ConfigureAwait(false);
-        if (totals.Version != 0 || _context.Features.IsAgreed(FeatureLevels.VectorBands))
-            totals = totals with { Version = Math.Max(totals.Version + 1, (long)transaction.Start.Value) };
+        totals = totals with { Version = Math.Max(totals.Version + 1, (long)transaction.Start.Value) };
         VectorTree tree = new(store, layout.Metric, totals);
         long bytesMax = Math.Min(Math.Min(BytesMax, _context.Limits.TransactionBytesMax / 2), _context.Memory.BytesMax / 8);
         using MemoryAccount.Reservation memory = _context.IndexBuildMemory.Reserve();

@@ -12,8 +12,7 @@ internal enum ClientSignal
 }
 
 /// <summary>Selects the clients of a node that match every field that is not null, to report or signal them.</summary>
-/// <remarks>A node of an older version does not know <paramref name="UserOid"/>, and matches by <paramref name="User"/>. Nor
-/// does it know <paramref name="IncludesInProcess"/>, with which the sessions in a node's process are selected too.</remarks>
+/// <remarks>With <paramref name="IncludesInProcess"/>, the sessions in a node's process are selected too.</remarks>
 internal sealed record ClientRequest(int? ProcessId = null, int? CancelKey = null, string? User = null, ClientSignal Signal = default,
     uint? UserOid = null, bool IncludesInProcess = false);
 

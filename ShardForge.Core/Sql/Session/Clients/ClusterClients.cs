@@ -150,10 +150,8 @@ internal sealed class ClusterClients(StoreClient store, ISqlPeers peers)
     {
         byte[] question = JsonSerializer.SerializeToUtf8Bytes(request, ClientJson.Default.ClientRequest);
         byte[] answer = await peers.AskAsync(node, question, cancellationToken).ConfigureAwait(false);
-
-        // A node of an older version does not leave out passwords.
-        return answer.Length == 0 ? null : JsonSerializer.Deserialize(answer, ClientJson.Default.ListClientReport)!.ConvertAll(each =>
-            each with { Node = node, Query = StatementText.WithoutPasswords(each.Query ?? "", ConnectedClient.QueryLengthMax) });
+        return answer.Length == 0 ? null
+            : JsonSerializer.Deserialize(answer, ClientJson.Default.ListClientReport)!.ConvertAll(each => each with { Node = node });
     }
 
     public byte[] Answer(ReadOnlySpan<byte> request) => JsonSerializer.SerializeToUtf8Bytes(

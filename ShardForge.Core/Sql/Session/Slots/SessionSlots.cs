@@ -1,5 +1,4 @@
 using System.Buffers;
-using ShardForge.Metadata;
 using ShardForge.Metadata.History;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -164,8 +163,6 @@ internal sealed class SessionSlots(SqlSession session)
             throw new SqlException(SqlState.FeatureNotSupported, "pg_logical_emit_message is not allowed in a non-volatile function");
         if (session.Transaction.ReadsPast)
             throw ITransactionBlock.ReadOnly("pg_logical_emit_message()");
-        await _client.Context.Features.RequireAsync(FeatureLevels.LogicalMessages, run.Cancellation, "Logical messages")
-            .ConfigureAwait(false);
         using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync([], run.Cancellation).ConfigureAwait(false);
         Timestamp position = await _client.TakeTimestampAsync(run.Cancellation).ConfigureAwait(false);
         TransactionJournal.AddMessage(run.Transaction, run.Context.Server!.Catalog, prefix, content, position.Previous);

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
 
@@ -27,9 +26,6 @@ internal sealed class BuiltInExtension(string name, string version, string comme
 
     /// <summary>The extension that has to be installed first, or null.</summary>
     public BuiltInExtension? Required { get; init; }
-
-    /// <summary>The feature level from which all nodes know the extension.</summary>
-    public int Level { get; init; } = FeatureLevels.MinSupported;
 
     public IReadOnlyList<SqlType> Types { get; init; } = [];
 

@@ -1,6 +1,5 @@
 using System.Buffers;
 using System.Numerics.Tensors;
-using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Contrib;
 using ShardForge.Sql.Types.Functions;
@@ -27,7 +26,6 @@ internal static class VectorExtension
 
     public static BuiltInExtension Extension { get; } = new(Name, "0.8.1", "vector data type and ivfflat and hnsw access methods", AddTo)
     {
-        Level = FeatureLevels.Vectors,
         Types = s_types,
         Casts =
         [

@@ -1,5 +1,4 @@
 using System.Text;
-using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types.Json;
@@ -19,7 +18,7 @@ internal static class AggregateFunctions
         catalog.AddAggregate("count(any) int8", static _ => static () => new CountAccumulator());
         AddSums(catalog);
         AddExtremes(catalog);
-        catalog.Since(FeatureLevels.Release03).AddAggregate("any_value(anyelement) anyelement",
+        catalog.AddAggregate("any_value(anyelement) anyelement",
             static _ => static () => new Fold<SqlValue>(SqlValue.Null,
             static (first, arguments, _) => first.IsNull ? arguments[0] : first, static (first, _) => first)
             { Combine = static (first, later) => first.IsNull ? later : first });
@@ -165,13 +164,13 @@ internal static class AggregateFunctions
             JsonWriter.WriteMember(text, types[0], arguments[0], types[1], arguments[1], context));
         foreach (bool isJsonb in (bool[])[false, true])
         {
-            AddJson(catalog.Since(FeatureLevels.Release03), "agg_strict(anyelement)",
+            AddJson(catalog, "agg_strict(anyelement)",
                 new(IsObject: false, SkipsNulls: true, HasUniqueKeys: false, isJsonb));
-            AddJson(catalog.Since(FeatureLevels.Release03), "object_agg_strict(any, any)",
+            AddJson(catalog, "object_agg_strict(any, any)",
                 new(IsObject: true, SkipsNulls: true, HasUniqueKeys: false, isJsonb));
-            AddJson(catalog.Since(FeatureLevels.Release03), "object_agg_unique(any, any)",
+            AddJson(catalog, "object_agg_unique(any, any)",
                 new(IsObject: true, SkipsNulls: false, HasUniqueKeys: true, isJsonb));
-            AddJson(catalog.Since(FeatureLevels.Release03), "object_agg_unique_strict(any, any)",
+            AddJson(catalog, "object_agg_unique_strict(any, any)",
                 new(IsObject: true, SkipsNulls: true, HasUniqueKeys: true, isJsonb));
         }
     }

@@ -2,7 +2,6 @@ using System.Buffers;
 using System.Numerics;
 using System.Security.Cryptography;
 using System.Text;
-using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
@@ -41,8 +40,7 @@ internal static class ByteFunctions
         ];
         foreach ((string name, SqlType type) in functions)
         {
-            int level = type == SqlTypes.Text ? FeatureLevels.Release03 : 0;
-            catalog.Since(level).Add($"{name}({type.Name}) bytea", (arguments, _) =>
+            catalog.Add($"{name}({type.Name}) bytea", (arguments, _) =>
             {
                 ArrayBufferWriter<byte> bytes = new();
                 type.Format.Write(arguments[0], bytes);

@@ -1,6 +1,5 @@
 using System.Buffers;
 using System.Buffers.Binary;
-using ShardForge.Metadata;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Types.Functions;
@@ -23,9 +22,8 @@ internal static class HashFunctions
         void Add(string name, string suffix, SqlType type)
         {
             Func<SqlValue, long, long> hash = Find(type)!;
-            FunctionCatalog added = type == SqlTypes.Text ? catalog : catalog.Since(FeatureLevels.Release03);
-            added.Add($"{name}({type.Name}) int4", (arguments, _) => SqlValue.From((long)(int)hash(arguments[0], 0)));
-            added.Add($"{name}{suffix}({type.Name}, int8) int8",
+            catalog.Add($"{name}({type.Name}) int4", (arguments, _) => SqlValue.From((long)(int)hash(arguments[0], 0)));
+            catalog.Add($"{name}{suffix}({type.Name}, int8) int8",
                 (arguments, _) => SqlValue.From(hash(arguments[0], arguments[1].Integer)));
         }
     }

@@ -1,5 +1,4 @@
 using System.Text;
-using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Patterns;
@@ -24,7 +23,7 @@ internal static class PatternFunctions
             SqlValue.From(LikePattern.FromSimilar(arguments[0].Text, arguments[1].Text)));
 
         // Dumps of PostgreSQL 12 and earlier write SIMILAR TO with this function.
-        catalog.Since(FeatureLevels.Release03).AddNullable("similar_escape(text, text) text",
+        catalog.AddNullable("similar_escape(text, text) text",
             static (arguments, _) => arguments[0].IsNull ? SqlValue.Null
             : SqlValue.From(LikePattern.FromSimilar(arguments[0].Text, arguments[1].IsNull ? "\\" : arguments[1].Text)));
         catalog.Add("substring(text, text) text", static (arguments, context) => Substring(arguments[0].Text, arguments[1].Text, context));

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
@@ -25,7 +24,7 @@ internal static class SetFunctions
             static _ => static (arguments, _) => Count(arguments, SqlTimeZone.Utc));
         catalog.AddRows("generate_series(timestamptz, timestamptz, interval) timestamptz", static _ => static (arguments, context) =>
             Count(arguments, context.TimeZone));
-        catalog.Since(FeatureLevels.Release03).AddRows("generate_series(timestamptz, timestamptz, interval, text) timestamptz",
+        catalog.AddRows("generate_series(timestamptz, timestamptz, interval, text) timestamptz",
             static _ => static (arguments, _) =>
             Count(arguments, SqlTimeZone.Find(arguments[3].Text)));
         catalog.AddRows("unnest(anyarray) anyelement",

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Overloads;
@@ -105,8 +104,8 @@ internal static class TimeFunctions
             FunctionBody body = (arguments, context) => SqlValue.From(IntervalMath.AddTo(arguments[0].Integer,
                 subtracts ? IntervalMath.Negate(arguments[1].Interval) : arguments[1].Interval,
                 arguments is [_, _, var zone] ? SqlTimeZone.Find(zone.Text) : context.TimeZone));
-            catalog.Since(FeatureLevels.Release03).Add($"{name}(timestamptz, interval) timestamptz", body, Volatility.Stable);
-            catalog.Since(FeatureLevels.Release03).Add($"{name}(timestamptz, interval, text) timestamptz", body);
+            catalog.Add($"{name}(timestamptz, interval) timestamptz", body, Volatility.Stable);
+            catalog.Add($"{name}(timestamptz, interval, text) timestamptz", body);
         }
 
         catalog.AddOperator("+(interval, timestamptz) timestamptz", static (arguments, context) =>

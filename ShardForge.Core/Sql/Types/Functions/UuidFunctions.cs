@@ -1,7 +1,6 @@
 using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
-using ShardForge.Metadata;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types.Overloads;
 using ShardForge.Sql.Types.Times;
@@ -24,9 +23,9 @@ internal static class UuidFunctions
 
     public static void AddTo(FunctionCatalog catalog)
     {
-        catalog.Since(FeatureLevels.Release04).Add($"{Version7}() uuid",
+        catalog.Add($"{Version7}() uuid",
             static (_, context) => Create(NextTicks(context.Clock)), Volatility.Volatile);
-        catalog.Since(FeatureLevels.Release04).Add($"{Version7}(interval) uuid", static (arguments, context) =>
+        catalog.Add($"{Version7}(interval) uuid", static (arguments, context) =>
         {
             long ticks = NextTicks(context.Clock), now = Timestamps.ToMicroseconds(DateTimeOffset.UnixEpoch.AddTicks(ticks));
             Int128 shift = (Int128)IntervalMath.AddTo(now, arguments[0].Interval, context.TimeZone) - now;

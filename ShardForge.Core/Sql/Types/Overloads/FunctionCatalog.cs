@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using ShardForge.Metadata;
 using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Json;
 using ShardForge.Sql.Types.TextSearch.Functions;
@@ -41,7 +40,7 @@ internal sealed class FunctionCatalog
         RangeFunctions.AddTo(this);
         MultirangeFunctions.AddTo(this);
         PointFunctions.AddTo(this);
-        XmlFunctions.AddTo(Since(FeatureLevels.Release03));
+        XmlFunctions.AddTo(this);
         EnumFunctions.AddTo(this);
         NetworkFunctions.AddTo(this);
         JsonFunctions.AddTo(this);
@@ -49,11 +48,11 @@ internal sealed class FunctionCatalog
         JsonRecords.AddTo(this);
         JsonPathFunctions.AddTo(this);
         SetFunctions.AddTo(this);
-        DocumentFunctions.AddTo(Since(FeatureLevels.Release03));
+        DocumentFunctions.AddTo(this);
         AggregateFunctions.AddTo(this);
-        OperatorFunctions.AddTo(Since(FeatureLevels.Release03));
+        OperatorFunctions.AddTo(this);
         InputOutputFunctions.AddTo(this);
-        RandomFunctions.AddTo(Since(FeatureLevels.Release03));
+        RandomFunctions.AddTo(this);
         AddServerFunctions(this);
 
         // Operators get their OIDs in this order, so the newest come last.

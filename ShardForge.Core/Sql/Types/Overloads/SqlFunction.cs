@@ -58,8 +58,8 @@ internal sealed class SqlFunction
 
     public FunctionKind Kind { get; init; }
 
-    /// <summary>The feature level from which all nodes know a built-in function. It is at least that of its types.</summary>
-    public int Level { get => Math.Max(field, Arguments.Append(Result).Max(static type => type.Level)); set; }
+    /// <summary>The feature level from which all nodes know a built-in function.</summary>
+    public int Level { get; set; }
 
     /// <summary>Whether this stands for a user-defined operator in an expression that is only printed.</summary>
     public bool IsUserOperator { get; init; }
