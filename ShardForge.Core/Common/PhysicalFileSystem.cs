@@ -111,18 +111,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
             Directory.Move(path, newPath);
     }
 
-    public void HardLink(string path, string newPath)
-    {
-        if (OperatingSystem.IsWindows())
-        {
-            WindowsFiles.HardLink(path, newPath);
-        }
-        else if (Native.Link(path, newPath) != 0)
-        {
-            throw new IOException(
-                $"Cannot link {path} to {newPath}: {Marshal.GetLastPInvokeErrorMessage()}.", Marshal.GetLastPInvokeError());
-        }
-    }
+    public void HardLink(string path, string newPath) => File.CreateHardLink(newPath, path);
 
     public void Delete(string path)
     {
@@ -343,9 +332,6 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
         private const int FullSync = 51;    // F_FULLFSYNC of macOS
         private const int ReadAndWrite = 3, Shared = 1;    // PROT_READ | PROT_WRITE, MAP_SHARED: the same on every Unix
         private const int LinuxSync = 4, OtherSync = 0x10;    // MS_SYNC
-
-        [LibraryImport("libc", EntryPoint = "link", SetLastError = true, StringMarshalling = StringMarshalling.Utf8)]
-        public static partial int Link(string path, string newPath);
 
         [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
         private static partial int Control(SafeFileHandle file, int command);

@@ -47,13 +47,6 @@ internal static partial class WindowsFiles
         }
     }
 
-    public static void HardLink(string path, string newPath)
-    {
-        // Whatever the reason, callers fall back to a copy after an IOException.
-        if (!CreateHardLink(ToNative(newPath), ToNative(path), 0) && Marshal.GetLastPInvokeError() is var error)
-            throw new IOException($"Cannot link {path} to {newPath}: {Marshal.GetPInvokeErrorMessage(error)}", ResultOf(error));
-    }
-
     public static void TryFlushDirectory(string path)
     {
         using SafeFileHandle directory = CreateFile(ToNative(path), Write, ShareAll, 0, OpenExisting, BackupSemantics, 0);
@@ -108,10 +101,6 @@ internal static partial class WindowsFiles
         && error == FileNotFound ? new FileNotFoundException(text, path)
         : error == PathNotFound ? new DirectoryNotFoundException(text)
         : error == AccessDenied ? new UnauthorizedAccessException(text) : new IOException(text, ResultOf(error));
-
-    [LibraryImport("kernel32", EntryPoint = "CreateHardLinkW", SetLastError = true, StringMarshalling = StringMarshalling.Utf16)]
-    [return: MarshalAs(UnmanagedType.Bool)]
-    private static partial bool CreateHardLink(string newPath, string path, nint securityAttributes);
 
     [LibraryImport("kernel32", EntryPoint = "MoveFileExW", SetLastError = true, StringMarshalling = StringMarshalling.Utf16)]
     [return: MarshalAs(UnmanagedType.Bool)]

@@ -152,11 +152,9 @@ internal static class SettingText
     /// <summary>Takes a number and the letters after it from the start of a text, with the white space around them.</summary>
     private static (decimal Count, string Unit)? TakeQuantity(ref ReadOnlySpan<char> text)
     {
-        int digits = 0, letters = 0;
-        while (digits < text.Length && text[digits] is (>= '0' and <= '9') or '.')
-            digits++;
-        if (!decimal.TryParse(text[..digits], NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out decimal count)
-            || count > CountMax)
+        int letters = 0;
+        if (!decimal.TryParsePartial(text, NumberStyles.AllowDecimalPoint, CultureInfo.InvariantCulture, out decimal count, out int digits)
+            || count > CountMax || text[digits..].StartsWith('.'))
             return null;
         text = text[digits..].TrimStart();
         while (letters < text.Length && char.IsAsciiLetter(text[letters]))

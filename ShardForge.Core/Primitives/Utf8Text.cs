@@ -1,5 +1,6 @@
 using System.Runtime.CompilerServices;
 using System.Text;
+using System.Text.Unicode;
 
 namespace ShardForge;
 
@@ -28,18 +29,7 @@ internal static class Utf8Text
     }
 
     /// <summary>Describes the first unpaired surrogate in the text, or returns null if the text is valid UTF-16.</summary>
-    public static string? DescribeInvalid(string text)
-    {
-        for (int i = 0; i < text.Length; i++)
-        {
-            if (!char.IsSurrogate(text[i]))
-                continue;
-            if (i + 1 == text.Length || !char.IsSurrogatePair(text[i], text[i + 1]))
-                return $"of {text.Length:N0} chars has half of a surrogate pair (U+{(int)text[i]:X4}) at index {i}: it was cut inside a "
-                    + "character, or is not text";
-            i++;
-        }
-
-        return null;
-    }
+    public static string? DescribeInvalid(string text) => Utf16.IndexOfInvalidSubsequence(text) is not (>= 0 and int i) ? null
+        : $"of {text.Length:N0} chars has half of a surrogate pair (U+{(int)text[i]:X4}) at index {i}: it was cut inside a "
+            + "character, or is not text";
 }

@@ -72,7 +72,8 @@ internal static class StorageFiles
         {
             files.HardLink(source, target);
         }
-        catch (IOException) when (!files.FileExists(target) && files.FileExists(source))
+        catch (Exception error) when (
+            error is IOException or UnauthorizedAccessException && !files.FileExists(target) && files.FileExists(source))
         {
             Copy(files, source, target, cancellationToken);
         }

@@ -1,6 +1,5 @@
 using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
-using System.Reflection;
 using System.Runtime.CompilerServices;
 using DotNext.IO.Log;
 using DotNext.Net.Cluster;
@@ -29,8 +28,7 @@ namespace ShardForge.Consensus.OnDotNext;
 /// <para>This class sets three private fields of DotNext: <c>electionTimeout</c> (also the time limit of a vote, and how long votes are
 /// refused after a leader was heard), <c>electionTimeoutProvider</c> (the range of later timeouts) and <c>lastUpdated</c> (when a leader
 /// was last heard). They let a chosen replica start an election at once, lengthen timeouts while links are slow, and park the timer
-/// (<see cref="LeaderWatch"/>). Safety depends only on terms, votes and logs. If a later DotNext lacks the fields,
-/// <see cref="CanSetTimers"/> is false and they are not used.</para>
+/// (<see cref="LeaderWatch"/>). Safety depends only on terms, votes and logs. The package's version is exact for this reason.</para>
 /// </remarks>
 internal sealed class LeaderElection : RaftCluster<DotNextMember>
 {
@@ -51,13 +49,8 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         _group = group;
         AuditTrail = DotNextLog.Create(group.Log, group, group.Options.AppendBytesMax);
         LeaderChanged += OnLeaderChanged;
-        if (CanSetTimers)
-            ForgetLeaderContact();
+        ForgetLeaderContact();
     }
-
-    /// <summary>Whether DotNext has the private fields that this class sets.</summary>
-    public static bool CanSetTimers { get; } = HasField("electionTimeout", typeof(int))
-        && HasField("electionTimeoutProvider", typeof(ElectionTimeout)) && HasField("lastUpdated", typeof(LibraryTimestamp));
 
     /// <summary>The election timeout in milliseconds. The remarks of the class list its other effects.</summary>
     public int ElectionTimeoutMilliseconds
@@ -320,9 +313,6 @@ internal sealed class LeaderElection : RaftCluster<DotNextMember>
         else if (!leader.IsRemote)
             _group.OnElected();
     }
-
-    private static bool HasField(string name, Type type) =>
-        typeof(RaftCluster<DotNextMember>).GetField(name, BindingFlags.Instance | BindingFlags.NonPublic)?.FieldType == type;
 
     private static class Fields
     {

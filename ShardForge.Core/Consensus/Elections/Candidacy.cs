@@ -60,8 +60,6 @@ internal sealed class Candidacy(RaftGroup group)
     /// <summary>Picks a new random election timeout on the first call, and whenever the slack for slow links has changed.</summary>
     public void ApplySlack()
     {
-        if (!LeaderElection.CanSetTimers)
-            return;
         lock (_gate)
         {
             TimeSpan slack = group.Node.LinkSlack;
@@ -134,7 +132,7 @@ internal sealed class Candidacy(RaftGroup group)
             // DotNext uses the same field as the time limit of the vote. The first vote request restores it.
             EndCampaignLocked();
             _isTimerStale = false;
-            if (!LeaderElection.CanSetTimers || group.Node.BusySlack is not { Ticks: > 0 } slack)
+            if (group.Node.BusySlack is not { Ticks: > 0 } slack)
                 return;
             _settledElectionTimeout = group.Election.ElectionTimeoutMilliseconds;
             group.Election.ElectionTimeoutMilliseconds = _settledElectionTimeout + (int)slack.TotalMilliseconds;
@@ -172,7 +170,7 @@ internal sealed class Candidacy(RaftGroup group)
     /// </summary>
     public void ForgetLeader(Term term)
     {
-        if (LeaderElection.CanSetTimers && group.Log.Stored.Term == term)
+        if (group.Log.Stored.Term == term)
             group.Election.ForgetLeaderContact();
     }
 
@@ -266,8 +264,6 @@ internal sealed class Candidacy(RaftGroup group)
     /// <summary>Starts a campaign: elections are retried quickly until there is a leader, or for a limited time.</summary>
     private void BeginCampaignLocked(ElectionReason reason)
     {
-        if (!LeaderElection.CanSetTimers)
-            return;
         if (_settledElectionTimeout == 0)
             _settledElectionTimeout = group.Election.ElectionTimeoutMilliseconds;
         group.Election.ElectionTimeoutMilliseconds = CampaignMilliseconds;

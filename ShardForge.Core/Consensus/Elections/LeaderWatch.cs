@@ -36,7 +36,7 @@ internal sealed class LeaderWatch(RaftGroup group)
     private TimeSpan TimeLeft => TimeSpan.FromMilliseconds(group.Election.ElectionTimeoutMilliseconds) - Silence;
 
     private bool MayPark => !_isParked && group.Election.IsFollowing && Silence < group.Options.ElectionTimeoutLower / 2
-        && OnDotNext.LeaderElection.CanSetTimers && group.Candidacy.HasTimer
+        && group.Candidacy.HasTimer
         && group.Node.BusySlack == TimeSpan.Zero && !group.Candidacy.WasTransferred(group.Log.Stored.Term)
         && Stopwatch.GetElapsedTime(Volatile.Read(ref _restartedAt)) > CalmTimeouts * group.Options.ElectionTimeoutUpper;
 

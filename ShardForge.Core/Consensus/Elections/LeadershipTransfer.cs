@@ -52,8 +52,7 @@ internal sealed class LeadershipTransfer(RaftGroup group)
             if (!await group.Election.StepDownAsync(limit.Token).ConfigureAwait(false))
                 return false;
             // Stepping down has ended the lease for this term, before any message is sent that could help elect another leader (R04).
-            if (LeaderElection.CanSetTimers)
-                await TellAllAsync(leadership.Term, heir, limit.Token).ConfigureAwait(false);
+            await TellAllAsync(leadership.Term, heir, limit.Token).ConfigureAwait(false);
             return await group.Feed.WaitForLeaderAsync(heir.Member.Replica, limit.Token).ConfigureAwait(false);
         }
         catch (OperationCanceledException) when (!cancellationToken.IsCancellationRequested)

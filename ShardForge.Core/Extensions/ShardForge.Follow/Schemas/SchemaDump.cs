@@ -90,14 +90,11 @@ internal static class SchemaDump
         const string Remedy = "Name one that is not older than the source with --pg-dump, or create the tables at the target yourself.";
         try
         {
-            using Process process = Process.Start(start)!;
-            await using CancellationTokenRegistration ending = cancellationToken.Register(process.Kill);
-            string[] output = await Task.WhenAll(
-                process.StandardOutput.ReadToEndAsync(cancellationToken), process.StandardError.ReadToEndAsync(cancellationToken));
-            await process.WaitForExitAsync(cancellationToken);
-            if (process.ExitCode == 0)
-                return output[0];
-            findings.Problem($"pg_dump failed ({output[1].Trim().ReplaceLineEndings("; ")}). {Remedy}");
+            ProcessTextOutput dump = await Process.RunAndCaptureTextAsync(start, cancellationToken);
+            cancellationToken.ThrowIfCancellationRequested();
+            if (dump.ExitStatus.ExitCode == 0)
+                return dump.StandardOutput;
+            findings.Problem($"pg_dump failed ({dump.StandardError.Trim().ReplaceLineEndings("; ")}). {Remedy}");
         }
         catch (Win32Exception)
         {
