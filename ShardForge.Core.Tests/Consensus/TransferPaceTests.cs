@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using NUnit.Framework;
+using ShardForge.Common;
 using ShardForge.Consensus.Snapshots;
 
 namespace ShardForge.Tests.Consensus;
@@ -13,7 +14,7 @@ internal sealed class TransferPaceTests
     [Test]
     public void Bytes_over_the_rate_wait_and_later_bytes_wait_longer()
     {
-        SnapshotRateLimiter pace = new(bytesPerSecond: 1000);
+        RateLimiter pace = new(bytesPerSecond: 1000);
         Assert.That(pace.Take(100, s_start), Is.EqualTo(TimeSpan.Zero), "a tenth of a second's worth goes at once");
         Assert.That(pace.Take(200, s_start), Is.EqualTo(TimeSpan.FromMilliseconds(200)));
         Assert.That(pace.Take(300, s_start), Is.EqualTo(TimeSpan.FromMilliseconds(500)));
@@ -23,5 +24,5 @@ internal sealed class TransferPaceTests
 
     [Test]
     public void Without_a_limit_nothing_waits() =>
-        Assert.That(new SnapshotRateLimiter(bytesPerSecond: null).Take(int.MaxValue, s_start), Is.EqualTo(TimeSpan.Zero));
+        Assert.That(new RateLimiter(bytesPerSecond: null).Take(int.MaxValue, s_start), Is.EqualTo(TimeSpan.Zero));
 }

@@ -36,7 +36,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
         Link = link;
         Options = options;
         Shipping = new RaftShipping(link, options);
-        SnapshotRate = new SnapshotRateLimiter(options.SnapshotBytesPerSecond);
+        SnapshotRate = new RateLimiter(options.SnapshotBytesPerSecond);
         _snapshotFiles = new SnapshotFileThread(options.FileSystem);
         RetainedLogFiles = new SnapshotFileThread(options.FileSystem);
         OutgoingSnapshots = new OutgoingSnapshots(_snapshotFiles);
@@ -108,7 +108,7 @@ internal sealed partial class RaftNode : IRaftLinkHandler, IAsyncDisposable
     internal OutgoingSnapshots OutgoingSnapshots { get; }
 
     /// <summary>The rate limiter for outgoing snapshots.</summary>
-    internal SnapshotRateLimiter SnapshotRate { get; }
+    internal RateLimiter SnapshotRate { get; }
 
     /// <summary>Opens a replica, which then takes part in its group. Dispose it before its log and state machine.</summary>
     /// <param name="shard">The shard that identifies the group.</param>

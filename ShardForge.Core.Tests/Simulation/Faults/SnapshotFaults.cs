@@ -13,7 +13,7 @@ internal static class SnapshotFaults
     private static readonly TimeSpan s_stuckChunk = TimeSpan.FromSeconds(40), s_serviceLimit = TimeSpan.FromSeconds(15);
 
     private static readonly List<TimeSpan> s_chunkTimes = [];
-    private static readonly List<SnapshotRateLimiter> s_limiters = [];
+    private static readonly List<RateLimiter> s_limiters = [];
     private static List<string>? s_begun;       // the replicas that have begun to receive a snapshot, while that is watched
 
     public static void Reset()
@@ -77,8 +77,8 @@ internal static class SnapshotFaults
         s_begun = null;
     }
 
-    [Hook(typeof(SnapshotRateLimiter), nameof(SnapshotRateLimiter.Take), Kind = HookKind.Wraps)]
-    public static TimeSpan SlowChunk(SnapshotRateLimiter limiter, int bytes, long now)
+    [Hook(typeof(RateLimiter), nameof(RateLimiter.Take), Kind = HookKind.Wraps)]
+    public static TimeSpan SlowChunk(RateLimiter limiter, long bytes, long now)
     {
         TimeSpan wait = HookAttribute.Original(limiter).Take(bytes, now);
 

@@ -1,5 +1,5 @@
 using System.Diagnostics;
-using ShardForge.Consensus.Snapshots;
+using ShardForge.Common;
 
 namespace ShardForge.Backup.Produce;
 
@@ -22,7 +22,7 @@ internal sealed class BackupPace(long? bytesPerSecond, int processors)
     // Shorter pauses are accumulated, because timers are not that precise.
     private static readonly TimeSpan s_pauseMin = TimeSpan.FromMilliseconds(5), s_window = TimeSpan.FromMilliseconds(15);
 
-    private readonly SnapshotRateLimiter _rate = new(bytesPerSecond);
+    private readonly RateLimiter _rate = new(bytesPerSecond);
     private long _resumed;
     private TimeSpan _usedBefore, _paused, _usedInPauses, _owed;
     private bool _isBesideOthers = true;    // Assumed until it has been measured.

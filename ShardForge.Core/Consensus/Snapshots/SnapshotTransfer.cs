@@ -10,7 +10,7 @@ namespace ShardForge.Consensus.Snapshots;
 /// <summary>Sends one snapshot in chunks to one replica. <see cref="SnapshotSender"/> describes the whole protocol.</summary>
 /// <remarks>
 /// The sender holds one chunk in memory and sends the next when the follower has written it, so the slower disk or
-/// <see cref="SnapshotRateLimiter"/> sets the speed. After a broken link, the last chunk or install is resent and the transfer resumes; a
+/// <see cref="RateLimiter"/> sets the speed. After a broken link, the last chunk or install is resent and the transfer resumes; a
 /// follower that restarted needs a new transfer.
 /// <para>A leader's chunk also acts as a heartbeat. A sender that no longer leads goes on with term 0, which claims nothing (R242).</para>
 /// <para>The begin message names the sender's storage engine. A follower with another engine asks for a stream of keys and values, which is

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Metadata.Formats;
 
@@ -69,6 +70,7 @@ internal sealed class ReplicaComparison(NodeCore core, OpenReplicas replicas, Re
 
     private async Task HashAsync(Participant replica, long? bytesPerSecond, CancellationToken cancellationToken)
     {
+        RateLimiter rate = RateLimiter.WithoutFirstBurst(bytesPerSecond);
         while (await AskAsync(replica, CopyRequestKind.Next, cancellationToken).ConfigureAwait(false) is { } answer)
         {
             MetadataReader reader = new(answer);
@@ -80,8 +82,7 @@ internal sealed class ReplicaComparison(NodeCore core, OpenReplicas replicas, Re
             }
 
             // The pause is limited, because an idle session expires.
-            if (bytesPerSecond is { } rate)
-                await Task.Delay(TimeSpan.FromSeconds(Math.Min(30, (double)bytes / rate)), cancellationToken).ConfigureAwait(false);
+            await rate.WaitAsync(bytes, TimeSpan.FromSeconds(30), cancellationToken).ConfigureAwait(false);
         }
     }
 

@@ -33,7 +33,7 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
     private const int ReplicaBytes = 64 * 1024;
 
     private static readonly TimeSpan s_pauseMin = TimeSpan.FromSeconds(20), s_pauseMax = TimeSpan.FromDays(7),
-        s_firstComparison = TimeSpan.FromMinutes(10), s_comparisonInterval = TimeSpan.FromHours(6), s_sleep = TimeSpan.FromMilliseconds(20);
+        s_firstComparison = TimeSpan.FromMinutes(10), s_comparisonInterval = TimeSpan.FromHours(6);
 
     private readonly IFileSystem _files = core.Location.Files;
     private volatile CorruptionException? _logDamage;
@@ -222,18 +222,18 @@ internal sealed class Scrubber(NodeCore core, OpenReplicas replicas, DiskWatch w
 
     private sealed class Pace(long? bytesPerSecond, CancellationToken cancellationToken)
     {
-        private readonly SnapshotRateLimiter _rate = SnapshotRateLimiter.WithoutFirstBurst(bytesPerSecond);
+        private readonly RateLimiter _rate = RateLimiter.WithoutFirstBurst(bytesPerSecond);
 
-        // Sleeps in short steps, because closing the engine or the node waits for this thread.
+        // Closing the engine or the node waits for this thread.
         public void Wait(long bytes, EngineHandle? engine)
         {
-            for (TimeSpan left = _rate.Take((int)Math.Min(bytes, int.MaxValue), Stopwatch.GetTimestamp()); ; left -= s_sleep)
+            Check();
+            _rate.Wait(bytes, Check, cancellationToken);
+
+            void Check()
             {
                 cancellationToken.ThrowIfCancellationRequested();
                 ObjectDisposedException.ThrowIf(engine is { IsClosing: true }, typeof(IStorageEngine));
-                if (left < s_sleep)
-                    return;
-                Thread.Sleep(s_sleep);
             }
         }
     }

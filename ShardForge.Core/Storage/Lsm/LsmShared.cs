@@ -42,7 +42,7 @@ internal sealed class LsmShared : IDisposable
         Workers = new BackgroundWorkers(options.BackgroundJobs, cpus, (int)idleCompactions);
         CompactionThrottle = new(cpus ?? new LongWork(Environment.ProcessorCount), static () => ThreadPool.PendingWorkItemCount > 0);
         TableBuffers = new TableBufferPool(options.BackgroundJobs);
-        RateLimit = new RateLimit(options.CompactionBytesPerSecond);
+        RateLimit = RateLimiter.WithoutFirstBurst(options.CompactionBytesPerSecond);
     }
 
     public BlockCache Cache { get; }
@@ -53,7 +53,7 @@ internal sealed class LsmShared : IDisposable
 
     public TableBufferPool TableBuffers { get; }
 
-    public RateLimit RateLimit { get; }
+    public RateLimiter RateLimit { get; }
 
     public CompactionThrottle CompactionThrottle { get; }
 

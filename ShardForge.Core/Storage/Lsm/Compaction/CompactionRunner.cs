@@ -217,7 +217,7 @@ internal sealed class CompactionRunner(
         {
             part.BytesWritten += written;
             environment.Counters.AddDiskBytes(written);
-            environment.Shared.RateLimit.Acquire(written, workers.RunUrgent, job.Stop);
+            environment.Shared.RateLimit.Wait(written, workers.RunUrgent, job.Stop);
         }
     }
 

@@ -8,7 +8,7 @@ namespace ShardForge.Storage.Lsm.Compaction;
 /// While short requests arrive, flushes and compactions together leave a CPU free (<see cref="LongWork"/>). A due compaction can usually
 /// wait for the next lull, so it also makes way for long statements and queued work, unless an engine has fallen behind. A throttled job
 /// still gets a fifth of its thread's time, so it finishes under any load. Uses real time (<see cref="Stopwatch"/>), like
-/// <see cref="RateLimit"/>. Thread-safe.
+/// <see cref="LsmShared.RateLimit"/>. Thread-safe.
 /// </remarks>
 /// <param name="cpus">Divides the CPUs of the process. It counts the workers that run a job.</param>
 /// <param name="doCallersWait">Returns whether foreground work is queued that no thread has taken.</param>
