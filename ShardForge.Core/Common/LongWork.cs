@@ -148,8 +148,7 @@ internal sealed class LongWork(int cpus)
     private ITimer CreateTimer()
     {
         using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
-        return TimeProvider.System.CreateTimer(
-            static work => ((LongWork)work!).OnTimer(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        return LastResort.NewTimer(TimeProvider.System, OnTimer, Timeout.InfiniteTimeSpan, isRepeatable: true);
     }
 
     private void OnTimer()

@@ -36,7 +36,8 @@ internal sealed class NotedEventFile : IAsyncDisposable
         }
 
         Action save = Save;
-        _timer = timeProvider.CreateTimer(_ => FullHeap.Retry(save), state: null, s_saveEvery, s_saveEvery);
+        _timer = LastResort.NewTimer(timeProvider, save, Timeout.InfiniteTimeSpan, isRepeatable: true);
+        _timer.Change(s_saveEvery, s_saveEvery);
     }
 
     public void Save()

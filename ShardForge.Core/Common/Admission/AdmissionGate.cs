@@ -37,8 +37,7 @@ internal sealed class AdmissionGate : IDisposable
     {
         _onWaited = onWaited;
         using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
-        _timer = TimeProvider.System.CreateTimer(
-            static gate => ((AdmissionGate)gate!).Tick(), this, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
+        _timer = LastResort.NewTimer(TimeProvider.System, Tick, Timeout.InfiniteTimeSpan);
     }
 
     private TimeSpan Now => _frozenAt ?? Stopwatch.GetElapsedTime(_created);

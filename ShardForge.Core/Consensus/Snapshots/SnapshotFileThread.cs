@@ -94,7 +94,7 @@ internal sealed class SnapshotFileThread(IFileSystem files) : IDisposable
             if (_thread is not null)
                 return;
             // If the thread cannot be started, only this call fails, and the next one tries again.
-            Thread thread = new(Run) { IsBackground = true, Name = "shardforge-snapshot" };
+            Thread thread = LastResort.NewThread("shardforge-snapshot", Run);
             thread.UnsafeStart();
             _thread = thread;
         }

@@ -2,6 +2,7 @@ using System.ComponentModel;
 using System.Diagnostics;
 using System.Net.Sockets;
 using System.Security.Cryptography;
+using ShardForge.Common;
 using ShardForge.Sql.PgWire;
 using ShardForge.Sql.Syntax;
 
@@ -68,7 +69,7 @@ internal sealed class SharedSocket : IDisposable
         }
 
         _mark = ProcessMark.TrySet(_path);
-        _thread = new Thread(Run) { IsBackground = true, Name = "ShardForge socket" };
+        _thread = LastResort.NewThread("ShardForge socket", Run);
         _thread.UnsafeStart();
     }
 

@@ -112,7 +112,7 @@ internal static class MetadataFile
     public static Task SaveAsync(IFileSystem fileSystem, string path, ulong magic, byte[] content, string threadName)
     {
         TaskCompletionSource saved = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        Thread thread = new(() =>
+        Thread thread = LastResort.NewThread(threadName, () =>
         {
             try
             {
@@ -123,8 +123,7 @@ internal static class MetadataFile
             {
                 saved.SetException(error);
             }
-        })
-        { IsBackground = true, Name = threadName };
+        });
         thread.UnsafeStart();
         return saved.Task;
     }

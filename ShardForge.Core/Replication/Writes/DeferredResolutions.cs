@@ -29,7 +29,7 @@ internal sealed class DeferredResolutions : ReplicaPart, IAsyncDisposable
     private readonly ReplicaLocks _locks;
     private readonly CommitHints _hints;
     private readonly Proposals _proposals;
-    private readonly Timer _timer;
+    private readonly ITimer _timer;
     private readonly LoopTimer _timerOnLoop;
 
     public DeferredResolutions(ReplicaCore core, ReplicaLocks locks, CommitHints hints, Proposals proposals)
@@ -40,7 +40,7 @@ internal sealed class DeferredResolutions : ReplicaPart, IAsyncDisposable
         _proposals = proposals;
         _timerOnLoop = new LoopTimer(Hurry);
         Action hurry = Hurry;
-        _timer = new Timer(_ => LastResort.Run(hurry), state: null, Timeout.Infinite, Timeout.Infinite);
+        _timer = LastResort.NewTimer(TimeProvider.System, hurry, Timeout.InfiniteTimeSpan);
     }
 
     /// <summary>The number of deferred steps.</summary>
