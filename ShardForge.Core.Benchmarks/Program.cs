@@ -5,6 +5,7 @@ using ShardForge.Benchmarks.Disks;
 using ShardForge.Benchmarks.Replication;
 using ShardForge.Benchmarks.Replication.CatchUp;
 using ShardForge.Benchmarks.Sql;
+using ShardForge.Benchmarks.Sql.Features;
 using ShardForge.Benchmarks.Sql.Growth;
 using ShardForge.Benchmarks.Sql.Mapper;
 using ShardForge.Benchmarks.Sql.Oltp;
@@ -21,6 +22,8 @@ using ShardForge.Benchmarks.Versions;
 
 // The first argument selects a benchmark of docs/reference/benchmarks.md. Any other arguments go to BenchmarkDotNet, for example `--filter
 // *SingleNode*`.
+if (args is ["features", .. string[] featureArgs])
+    return await new FeatureBenchmark(featureArgs).RunAsync();
 if (args is ["startup", ..])
     return await StartupBenchmark.RunAsync();
 if (args is ["telemetry"])

@@ -1,6 +1,8 @@
+using System.Data.Common;
 using System.Globalization;
 using Npgsql;
 using ShardForge.Benchmarks.Sql.Servers;
+using ShardForge.Sql;
 
 namespace ShardForge.Benchmarks.Sql.Oltp;
 
@@ -8,22 +10,32 @@ namespace ShardForge.Benchmarks.Sql.Oltp;
 [System.Diagnostics.CodeAnalysis.SuppressMessage("Security", "CA2100", Justification = "All statements are the benchmark's own.")]
 internal sealed class Client : IDisposable
 {
-    private readonly NpgsqlConnection _connection;
-    private readonly string _pooled;
-    private readonly Dictionary<string, NpgsqlCommand> _commands = new(StringComparer.Ordinal);
+    private const string Preparing = "Max Auto Prepare=16;Auto Prepare Min Usages=1";
+
+    private readonly DbConnection _connection;
+    private readonly Func<DbConnection> _createPooled;
+    private readonly Dictionary<string, DbCommand> _commands = new(StringComparer.Ordinal);
 
     public Client(SqlServers servers, int number, string? database = null, int? node = null)
+        : this(servers.ConnectionString(node ?? number, database), number, new Random())
     {
-        string address = servers.ConnectionString(node ?? number, database);
-        _pooled = $"{address};Pooling=true";
-        _connection = new NpgsqlConnection($"{address};Max Auto Prepare=16;Auto Prepare Min Usages=1");
-        _connection.Open();
-        Number = number;
     }
+
+    public Client(string address, int number, Random random)
+    {
+        string pooled = $"{address};Pooling=true";
+        _createPooled = () => new NpgsqlConnection(pooled);
+        _connection = new NpgsqlConnection($"{address};Pooling=false;{Preparing}");
+        _connection.Open();
+        (Number, Random) = (number, random);
+    }
+
+    public Client(ShardForgeDataSource source, int number, Random random) =>
+        (_createPooled, _connection, Number, Random) = (source.CreateConnection, source.OpenConnection(), number, random);
 
     public int Number { get; }
 
-    public Random Random { get; } = new();
+    public Random Random { get; }
 
     /// <summary>Returns a number between two bounds, which are both included.</summary>
     public int Between(int low, int high) => Random.Next(low, high + 1);
@@ -33,7 +45,7 @@ internal sealed class Client : IDisposable
     {
         foreach (string statement in text.Split(';', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries))
         {
-            using NpgsqlCommand command = new(statement, _connection);
+            using DbCommand command = Create(_connection, statement);
             command.ExecuteNonQuery();
         }
     }
@@ -41,9 +53,9 @@ internal sealed class Client : IDisposable
     /// <summary>Creates a table and fills it with COPY in the same transaction.</summary>
     public void Load(string table, string columns, IEnumerable<object?[]> rows)
     {
-        using NpgsqlTransaction transaction = Begin();
+        using DbTransaction transaction = Begin();
         Script($"create table {table} ({columns})");
-        using (TextWriter copy = _connection.BeginTextImport($"copy {table} from stdin"))
+        using (TextWriter copy = ((NpgsqlConnection)_connection).BeginTextImport($"copy {table} from stdin"))
         {
             foreach (object?[] row in rows)
                 copy.Write(string.Join('\t', row.Select(ToCopyText)) + '\n');
@@ -52,7 +64,27 @@ internal sealed class Client : IDisposable
         transaction.Commit();
     }
 
-    public NpgsqlTransaction Begin() => _connection.BeginTransaction();
+    /// <summary>Runs a COPY that reads these bytes, or one whose output is discarded if they are null.</summary>
+    public void Copy(string statement, byte[]? data)
+    {
+        if (_connection is ShardForgeConnection own)
+        {
+            using MemoryStream input = new(data ?? []);
+            (data is null ? own.CopyToAsync(statement, Stream.Null) : own.CopyFromAsync(statement, input)).Wait();
+        }
+        else if (data is null)
+        {
+            using StreamReader output = (StreamReader)((NpgsqlConnection)_connection).BeginTextExport(statement);
+            output.BaseStream.CopyTo(Stream.Null);
+        }
+        else
+        {
+            using StreamWriter input = (StreamWriter)((NpgsqlConnection)_connection).BeginTextImport(statement);
+            input.BaseStream.Write(data);
+        }
+    }
+
+    public DbTransaction Begin() => _connection.BeginTransaction();
 
     /// <summary>Runs a statement that must change exactly one row.</summary>
     public void Change(string text, params ReadOnlySpan<object> values)
@@ -64,7 +96,7 @@ internal sealed class Client : IDisposable
     /// <summary>Sends one statement for each row of values, all in one round trip.</summary>
     public void Batch(string text, IEnumerable<object[]> rows)
     {
-        using NpgsqlBatch batch = new(_connection);
+        using NpgsqlBatch batch = new((NpgsqlConnection)_connection);
         foreach (object[] row in rows)
         {
             batch.BatchCommands.Add(new NpgsqlBatchCommand(text));
@@ -77,13 +109,13 @@ internal sealed class Client : IDisposable
     /// <summary>Runs a command as EF Core does: unprepared, on a pooled connection, and several statements in a transaction.</summary>
     public void Send(string text, params ReadOnlySpan<object> values)
     {
-        using NpgsqlConnection connection = new(_pooled);
+        using DbConnection connection = _createPooled();
         connection.Open();
-        using NpgsqlTransaction? transaction = text.Contains(';', StringComparison.Ordinal) ? connection.BeginTransaction() : null;
-        using NpgsqlCommand command = new(text, connection);
+        using DbTransaction? transaction = text.Contains(';', StringComparison.Ordinal) ? connection.BeginTransaction() : null;
+        using DbCommand command = Create(connection, text, values.Length);
         for (int i = 0; i < values.Length; i++)
-            command.Parameters.AddWithValue($"p{i}", values[i]);
-        using (NpgsqlDataReader reader = command.ExecuteReader())
+            (command.Parameters[i].ParameterName, command.Parameters[i].Value) = ($"p{i}", values[i]);
+        using (DbDataReader reader = command.ExecuteReader())
         {
             if (!reader.HasRows && reader.RecordsAffected < 1)
                 throw new InvalidOperationException($"{text} has found no row.");
@@ -96,7 +128,7 @@ internal sealed class Client : IDisposable
 
     public List<object[]> Query(string text, params ReadOnlySpan<object> values)
     {
-        using NpgsqlDataReader reader = Bind(text, values).ExecuteReader();
+        using DbDataReader reader = Bind(text, values).ExecuteReader();
         List<object[]> rows = [];
         while (reader.Read())
         {
@@ -118,12 +150,21 @@ internal sealed class Client : IDisposable
 
     private static string? ToCopyText(object? value) => Convert.ToString(value ?? @"\N", CultureInfo.InvariantCulture);
 
-    private NpgsqlCommand Bind(string text, ReadOnlySpan<object> values)
+    private static DbCommand Create(DbConnection connection, string text, int parameters = 0)
     {
-        bool isNew = !_commands.TryGetValue(text, out NpgsqlCommand? command);
-        command ??= _commands[text] = new NpgsqlCommand(text, _connection);
+        DbCommand command = connection.CreateCommand();
+        command.CommandText = text;
+        for (int i = 0; i < parameters; i++)
+            command.Parameters.Add(command.CreateParameter());
+        return command;
+    }
+
+    private DbCommand Bind(string text, ReadOnlySpan<object> values)
+    {
+        bool isNew = !_commands.TryGetValue(text, out DbCommand? command);
+        command ??= _commands[text] = Create(_connection, text, values.Length);
         for (int i = 0; i < values.Length; i++)
-            (isNew ? command.Parameters.Add(new NpgsqlParameter()) : command.Parameters[i]).Value = values[i];
+            command.Parameters[i].Value = values[i];
         if (isNew)
             command.Prepare();
         return command;

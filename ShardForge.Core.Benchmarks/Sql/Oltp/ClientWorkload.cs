@@ -1,5 +1,5 @@
+using System.Data.Common;
 using System.Diagnostics;
-using Npgsql;
 using ShardForge.Benchmarks.Sql.Servers;
 
 namespace ShardForge.Benchmarks.Sql.Oltp;
@@ -29,20 +29,29 @@ internal sealed record ClientWorkload(
         {
             for (int turn = 0; watch.Elapsed.TotalSeconds < seconds; turn++)
             {
-                try
-                {
-                    Transaction(ofNode[turn % ofNode.Length]);
+                if (TryRun(ofNode[turn % ofNode.Length]))
                     Interlocked.Increment(ref count);
-                }
-                catch (PostgresException error) when (error.SqlState is "40001" or "40P01")
-                {
+                else
                     Interlocked.Increment(ref retries);
-                }
             }
 
             Array.ForEach(ofNode, static client => client.Dispose());
         }, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default)));
         return new Throughput(count, count / watch.Elapsed.TotalSeconds, retries);
+    }
+
+    /// <summary>Runs one transaction. Returns false after a serialization failure or a deadlock.</summary>
+    public bool TryRun(Client client)
+    {
+        try
+        {
+            Transaction(client);
+            return true;
+        }
+        catch (DbException error) when (error.SqlState is "40001" or "40P01")
+        {
+            return false;
+        }
     }
 
     public void Check(SqlServers servers)

@@ -1,4 +1,4 @@
-using Npgsql;
+using System.Data.Common;
 
 namespace ShardForge.Benchmarks.Sql.Oltp;
 
@@ -39,7 +39,7 @@ internal static class Requests
     private static void WorkOnJob(Client client)
     {
         client.Change("insert into job (payload) values (jsonb_build_object('user', $1))", client.Between(1, Authors));
-        using NpgsqlTransaction transaction = client.Begin();
+        using DbTransaction transaction = client.Begin();
         object id = client.Query("select id, payload from job where state = 'new' order by id limit 1 for update skip locked")[0][0];
         client.Change("update job set state = 'done', attempts = attempts + 1 where id = $1", id);
         transaction.Commit();
@@ -63,7 +63,7 @@ internal static class Requests
 
     private static void Purchase(Client client)
     {
-        using NpgsqlTransaction transaction = client.Begin();
+        using DbTransaction transaction = client.Begin();
         object id = client.Query("insert into purchase (author_id) values ($1) returning id", client.Between(1, Authors))[0][0];
         client.Batch("insert into purchase_line (purchase_id, product_id, quantity) values ($1, $2, $3)",
             Enumerable.Range(1, LinesOfPurchase).Select(quantity => new[] { id, client.Between(1, Products), quantity }));

@@ -48,7 +48,7 @@ internal sealed class Tenants : IWorkload
     private static void Pay(Client client)
     {
         int account = client.Between(1, Accounts);
-        using Npgsql.NpgsqlTransaction transaction = client.Begin();
+        using System.Data.Common.DbTransaction transaction = client.Begin();
         client.Change("insert into payment (account_id) values ($1)", account);
         client.Change("update account set balance = balance + 1 where id = $1", account);
         client.Query("select id from payment where account_id = $1 order by id desc limit 5", account);

@@ -1,4 +1,4 @@
-using Npgsql;
+using System.Data.Common;
 
 namespace ShardForge.Benchmarks.Sql.Oltp;
 
@@ -50,7 +50,7 @@ internal sealed class Tpcc(TpccData data)
     private void Run(Client client)
     {
         int w = 1 + (client.Number % data.Warehouses), d = client.Between(1, TpccData.Districts), kind = client.Between(1, 100);
-        using NpgsqlTransaction transaction = client.Begin();
+        using DbTransaction transaction = client.Begin();
         if (kind <= 45 && !TryOrder(client, w, d))
             return;
         if (kind is > 45 and <= 88)

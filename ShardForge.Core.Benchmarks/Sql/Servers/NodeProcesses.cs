@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
+using System.Runtime;
 using Microsoft.Extensions.Configuration;
 using ShardForge.Benchmarks.Sql.Growth;
 using ShardForge.Benchmarks.Sql.Oltp;
@@ -10,7 +11,7 @@ namespace ShardForge.Benchmarks.Sql.Servers;
 /// <summary>A ShardForge cluster with default settings, in which each node is a process of its own.</summary>
 internal sealed class NodeProcesses : SqlServers
 {
-    public const string Argument = "serve", AskForElections = "elections";
+    public const string Argument = "serve", AskForElections = "elections", AskForJit = "jit";
 
     private const string Ready = "Ready.", AskForLeader = "leader";
 
@@ -22,6 +23,7 @@ internal sealed class NodeProcesses : SqlServers
     private readonly string? _command;
     private (string Name, string Value)[] _settings = [];
     private string?[]? _leaderConnections;
+    private int _ownCount;
 
     private NodeProcesses(int count, string? command, string? folder = null, DelayedLinks? links = null)
     {
@@ -47,6 +49,9 @@ internal sealed class NodeProcesses : SqlServers
     public override IReadOnlyList<int> Ports => _ports[.._count];
 
     public IReadOnlyList<Process> Processes => _nodes;
+
+    /// <summary>The last node, if it runs in this process.</summary>
+    public ShardForgeCluster? Own { get; private set; }
 
     /// <summary>The list that all nodes have, or null if they have <c>Members</c>.</summary>
     public string? StorageNodes { get; private set; }
@@ -89,6 +94,20 @@ internal sealed class NodeProcesses : SqlServers
         return StartAsync(cluster);
     }
 
+    /// <summary>Starts a cluster whose last node is in this process.</summary>
+    public static async Task<NodeProcesses> StartWithOwnAsync(int count)
+    {
+        NodeProcesses cluster = new(count, command: null) { _ownCount = 1 };
+        Task<ShardForgeCluster> own = ShardForgeCluster.OpenAsync(new ConfigurationBuilder()
+            .AddInMemoryCollection(cluster.Describe(count - 1).Environment.ToDictionary(
+                static each => each.Key.Replace("__", ":", StringComparison.Ordinal), static each => each.Value, StringComparer.Ordinal)
+                .Where(static each => each.Key.StartsWith("ShardForge:", StringComparison.Ordinal)))
+            .Build().GetShardForgeConfig());
+        await StartAsync(cluster);
+        cluster.Own = await own;
+        return cluster;
+    }
+
     private static async Task<NodeProcesses> StartAsync(NodeProcesses cluster)
     {
         try
@@ -117,6 +136,7 @@ internal sealed class NodeProcesses : SqlServers
             Console.WriteLine(line switch
             {
                 AskForLeader => node.LeaderConnectionString,
+                AskForJit => $"{JitInfo.GetCompilationTime().Ticks}",
                 AskForElections => $"{elections.Count}",
                 _ when line.StartsWith(NodeCalls.Prefix, StringComparison.Ordinal) => $"{await NodeCalls.RunAsync(node, line)}",
                 _ => $"{await Keys.CallAsync(node, line)}",
@@ -134,7 +154,7 @@ internal sealed class NodeProcesses : SqlServers
     }));
 
     /// <summary>Has all nodes run <see cref="Keys.CallAsync"/> or <see cref="NodeCalls.RunAsync"/>, and returns their results.</summary>
-    public Task<long[]> AskAllAsync(string line) => Task.WhenAll(Enumerable.Range(0, _count).Select(node => AskAsync(node, line)));
+    public Task<long[]> AskAllAsync(string line) => Task.WhenAll(_nodes.Select((_, node) => AskAsync(node, line)));
 
     public async Task<long> AskAsync(int node, string line)
     {
@@ -160,7 +180,7 @@ internal sealed class NodeProcesses : SqlServers
 
         Kill();
         long begun = Stopwatch.GetTimestamp();
-        for (int node = 0; node < _count; node++)
+        for (int node = 0; node < _count - _ownCount; node++)
             _nodes.Add(Process.Start(Describe(node)) ?? throw new InvalidOperationException("The node was not started."));
         foreach (Process node in _nodes)
             await UntilReadyAsync(node);
@@ -186,6 +206,7 @@ internal sealed class NodeProcesses : SqlServers
 
     protected override void Stop()
     {
+        Own?.Dispose();
         Kill();
         if (!_keepsData)
             Directory.Delete(_folder, recursive: true);

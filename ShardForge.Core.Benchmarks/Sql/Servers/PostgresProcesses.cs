@@ -18,6 +18,9 @@ internal sealed class PostgresProcesses : SqlServers
 
     public override IReadOnlyList<int> Ports { get; }
 
+    /// <summary>The folder with the primary's Unix socket.</summary>
+    public string SocketFolder => Path.GetDirectoryName(_servers[0].Data)!;
+
     protected override IEnumerable<int> ProcessIds => _servers.Select(static server => server.ProcessId);
 
     protected override IEnumerable<string> Folders => _servers.Select(static server => server.Data);
