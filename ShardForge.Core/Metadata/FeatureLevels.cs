@@ -65,6 +65,9 @@ internal static class FeatureLevels
     /// <summary>An epoch of a table that is written only in the table's home (R47).</summary>
     public const int HomeEpochs = Release07;
 
+    /// <summary>Databases with <c>colocation by_parent</c>: their indexes, pools and standing locks (R290 to R292).</summary>
+    public const int ColocationByParent = Release07;
+
     /// <summary>Five replicas of the catalog's shard, of which a planner of version 0.6 would remove two (R272).</summary>
     public const int CatalogReplicas = Release07;
 

@@ -32,6 +32,9 @@ internal readonly record struct RowLockResult(RowLockOutcome Outcome, byte[]? Va
     /// <summary>The key that an UPDATE of the primary key gave the row at <see cref="EndedAt"/>, or null if it was deleted.</summary>
     public byte[]? MovedTo { get; init; }
 
+    /// <summary>Whether the leader has granted the standing lock that was asked for (R292).</summary>
+    public bool IsStanding { get; init; }
+
     public bool IsBlocked => Outcome is RowLockOutcome.Blocked or RowLockOutcome.BlockedOnLaterVersion;
 
     /// <summary>Whether the row that the snapshot had is still at this key.</summary>
@@ -60,10 +63,12 @@ internal sealed record DrawnKeys(byte[] Numbers, ReadOnlyMemory<byte>[] Keys)
 /// <summary>The answer to a <see cref="RowLockRequest"/>.</summary>
 /// <remarks><code>
 /// | locks in the shard 4 | results | blockers, 16 each | locked keys? | drawn numbers and keys, if any |
-/// result  | outcome 1 | value? | written 8 | ended at 8 | moved to? |
+/// result  | outcome 1, plus 128 for a standing lock | value? | written 8 | ended at 8 | moved to? |
 /// </code></remarks>
 internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Blockers, int LockCount)
 {
+    private const int StandingFlag = 128;
+
     /// <summary>The list that <see cref="RowLockRequest.ListedPrefix"/> has asked for, or null if the leader has made none.</summary>
     public ReadOnlyMemory<byte>[]? LockedKeys { get; init; }
 
@@ -80,7 +85,7 @@ internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Bloc
         writer.Count(Results.Length);
         foreach (RowLockResult result in Results)
         {
-            writer.Byte((byte)result.Outcome);
+            writer.Byte((byte)((byte)result.Outcome | (result.IsStanding ? StandingFlag : 0)));
             writer.OptionalBytes(result.Value);
             writer.UInt64(result.Written.Value);
             writer.UInt64(result.EndedAt.Value);
@@ -109,8 +114,10 @@ internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Bloc
         RowLockResult[] results = new RowLockResult[reader.Count(elementBytesMin: 19)];
         for (int i = 0; i < results.Length; i++)
         {
-            results[i] = new RowLockResult((RowLockOutcome)reader.Byte(), reader.OptionalBytes(), reader.Timestamp())
+            byte outcome = reader.Byte();
+            results[i] = new RowLockResult((RowLockOutcome)(outcome & ~StandingFlag), reader.OptionalBytes(), reader.Timestamp())
             {
+                IsStanding = outcome >= StandingFlag,
                 EndedAt = reader.Timestamp(),
                 MovedTo = reader.OptionalBytes(),
             };

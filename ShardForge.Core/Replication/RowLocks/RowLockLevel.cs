@@ -82,6 +82,10 @@ internal readonly record struct RowLockItem(byte[] Key, RowLockLevel Level, RowL
     /// <summary>Whether a blocked request is to report a version that is newer than its snapshot, in place of waiting (R45).</summary>
     public bool ReportsNewer { get; init; }
 
+    /// <summary>Zero, unless a standing lock may answer this KEY SHARE request, or is asked for with it (R292).</summary>
+    /// <remarks>A node uses a standing lock only for the value that it has asked with. The value does not reach the leader.</remarks>
+    public int Standing { get; init; }
+
     public bool IsKeptFor(bool isPresent) =>
         Keep == RowLockKeep.Always || Keep == (isPresent ? RowLockKeep.IfPresent : RowLockKeep.IfAbsent);
 }

@@ -67,7 +67,7 @@ internal sealed record RowLockRequest : ReadRequest
     /// <remarks><code>
     /// | step 1 | id 16 | number 4 | overtaken 1 | start 8 | snapshot 8 | knows values 1 | milliseconds 4 | prefix? | items | decided |
     /// | draws, if any |
-    /// item    | key | level 1 | keep 1 | held 1 | reports newer 1 |
+    /// item    | key | level 1 | keep 1 | held 1 | reports newer 1, plus 2 for a standing lock from feature level 8 |
     /// </code></remarks>
     public void Write(ref ShardWriter writer)
     {
@@ -87,7 +87,7 @@ internal sealed record RowLockRequest : ReadRequest
             writer.Byte(item.Level.Encoded);
             writer.Byte((byte)item.Keep);
             writer.Byte(item.Held.Encoded);
-            writer.Byte(item.ReportsNewer ? (byte)1 : (byte)0);
+            writer.Byte((byte)((item.ReportsNewer ? 1 : 0) | (item.Standing == 0 ? 0 : 2)));
         }
 
         writer.Decided(Decided);
@@ -123,11 +123,10 @@ internal sealed record RowLockRequest : ReadRequest
         RowLockItem[] items = new RowLockItem[reader.Count(elementBytesMin: 4)];
         for (int i = 0; i < items.Length; i++)
         {
-            items[i] = new RowLockItem(reader.Bytes(), RowLockLevel.Decode(reader.Byte()), (RowLockKeep)reader.Byte())
-            {
-                Held = RowLockLevel.Decode(reader.Byte()),
-                ReportsNewer = reader.Boolean(),
-            };
+            RowLockItem item = new(reader.Bytes(), RowLockLevel.Decode(reader.Byte()), (RowLockKeep)reader.Byte());
+            (RowLockLevel held, byte flags) = (RowLockLevel.Decode(reader.Byte()), reader.Byte());
+            items[i] = flags <= 3 ? item with { Held = held, ReportsNewer = (flags & 1) != 0, Standing = flags >> 1 }
+                : throw new InvalidDataException($"A row lock request has the unknown flags {flags}.");
         }
 
         return items;

@@ -102,10 +102,14 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
 
             if (request.Step is RowLockStep.Try or RowLockStep.Wait or RowLockStep.Peek)
             {
+                await table.RecallAsync(request, Options.FindRowLocks).WaitAsync(cancellationToken).ConfigureAwait(false);
                 await table.ReviewHoldersAsync(request).WaitAsync(cancellationToken).ConfigureAwait(false);
                 return await LockAsync(leader, table, request, cancellationToken).ConfigureAwait(false);
             }
 
+            // A recall may be about to restore a lock that this request releases.
+            if (request.Step is RowLockStep.Lower or RowLockStep.End)
+                await table.Recall.WaitAsync(cancellationToken).ConfigureAwait(false);
             if (request.Step == RowLockStep.Lower)
                 table.Lower(request, request.Items);
             else if (request.Step == RowLockStep.End)
@@ -153,7 +157,13 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
             Options.Instruments.WaitedForLocks(Options.TimeProvider.GetElapsedTime(begun));
         }
 
-        RowLockAnswer answer = new(results, [], table.Count)
+        for (int i = 0; refusal is null && i < results.Length; i++)
+        {
+            if (request.Items[i].Standing != 0 && results[i].IsPresent && table.TryStand(request.Transaction, request.Items[i].Key))
+                results[i] = results[i] with { IsStanding = true };
+        }
+
+        RowLockAnswer answer = new(results, [], Math.Max(table.Count - table.StandingCount, 0))
         {
             LockedKeys = request.ListedPrefix is not null && Array.Exists(results, static result => result.IsBlocked)
                 ? table.ListBlocked(request) : null,

@@ -12,7 +12,17 @@ namespace ShardForge.Replication.RowLocks;
 /// </remarks>
 internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, TimeSpan ownerLife, TaskCreationOptions continuations)
 {
-    private const int ListedKeysMax = 4_096, ShortQueue = 8;
+    private const int ListedKeysMax = 4_096, ShortQueue = 8, StandingMax = 8_192;
+
+    private static readonly RowLockLevel s_keyShare = new(RowLockMode.KeyShare);
+
+    // A recall asks all nodes, so a shard whose rows are often deleted grants standing locks only now and then.
+    private static readonly TimeSpan s_standingPause = TimeSpan.FromSeconds(10);
+
+    // Holds the standing locks in the name of all nodes. It is not among the owners, because no silence or request ends it.
+    private readonly RowLockOwner _standing = new(new OperationId(ulong.MaxValue, ulong.MaxValue));
+    private Task _recall = Task.CompletedTask;
+    private long? _recalledAt;
 
     private readonly Lock _gate = new();
     private readonly Dictionary<byte[], LockedKey> _keys = new(KeyComparer.Instance);
@@ -39,6 +49,12 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
     /// <summary>The number of keys that are locked.</summary>
     public int Count => Volatile.Read(ref _count);
+
+    /// <summary>The number of keys that have a standing lock.</summary>
+    public int StandingCount => _standing.Grants.Count;
+
+    /// <summary>Completes when the last recall of the standing locks has ended.</summary>
+    public Task Recall => Volatile.Read(ref _recall);
 
     /// <summary>The number of releases and downgrades so far.</summary>
     public long LowerCount => Volatile.Read(ref _lowerCount);
@@ -84,10 +100,11 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         long now = timeProvider.GetTimestamp();
         lock (_gate)
         {
-            if (_keys.Count > ListedKeysMax)
+            if (_keys.Count - StandingCount > ListedKeysMax)
                 return null;
             return [.. _keys.Values.Where(key => key.Key.AsSpan().StartsWith(request.ListedPrefix)
                 && key.FindConflict(request.Transaction, level) is { } conflict && !IsSilent(conflict.Owner, now)
+                && conflict.Owner != _standing
                 && !(level.Mode == RowLockMode.KeyShare && conflict.Level.FollowsUpdate)).Select(static key => key.Key)];
         }
     }
@@ -313,6 +330,72 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         return isCurrent;
     }
 
+    /// <summary>Adds a standing lock to a key that a transaction has locked FOR KEY SHARE and found present (R292).</summary>
+    public bool TryStand(OperationId transaction, byte[] key)
+    {
+        lock (_gate)
+        {
+            if (!_recall.IsCompleted || (_recalledAt is { } at && timeProvider.GetElapsedTime(at) < s_standingPause)
+                || !_keys.TryGetValue(key, out LockedKey? locked) || locked.FindGrant(transaction)?.Level != s_keyShare
+                || locked.Waiters is [_, ..] || (StandingCount >= StandingMax && locked.FindGrant(_standing.Id) is null))
+            {
+                return false;
+            }
+
+            GrantLocked(locked, _standing, s_keyShare);
+            return true;
+        }
+    }
+
+    /// <summary>Completes when the standing locks in a request's way have passed to the transactions that use them.</summary>
+    /// <param name="request">A request for locks.</param>
+    /// <param name="collect">The roll call of R60, at which each node gives up its standing locks.</param>
+    public Task RecallAsync(RowLockRequest request, Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>?>>? collect)
+    {
+        if (StandingCount == 0 || collect is null)
+            return Task.CompletedTask;
+        lock (_gate)
+        {
+            foreach ((byte[] key, RowLockLevel level, _) in request.Items)
+            {
+                if (level.ConflictsWith(s_keyShare) && _keys.GetValueOrDefault(key)?.FindGrant(_standing.Id) is not null)
+                    return _recall.IsCompleted ? _recall = CollectStandingAsync(collect) : _recall;
+            }
+
+            return Task.CompletedTask;
+        }
+    }
+
+    private async Task CollectStandingAsync(Func<SlotRange, Task<IReadOnlyList<ReportedRowLock>?>> collect)
+    {
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+
+        // The caller has published this task by the time that it leaves the gate, and so before any node reports.
+        lock (_gate)
+            _recalledAt = timeProvider.GetTimestamp();
+        if (await collect(shape.Slots).ConfigureAwait(false) is not { } locks)
+            return;
+        List<TaskCompletionSource>? woken = null;
+        lock (_gate)
+        {
+            if (_isLost)
+                return;
+            PassStandingLocked(locks);
+            ReleaseLocked(_standing, ref woken);
+        }
+
+        Wake(woken);
+    }
+
+    private void PassStandingLocked(IReadOnlyList<ReportedRowLock> locks)
+    {
+        foreach (ReportedRowLock held in locks.Where(static each => each.WaitingSince.IsZero && each.Level.Covers(s_keyShare)))
+        {
+            if (_keys.TryGetValue(held.Key, out LockedKey? key) && key.FindGrant(_standing.Id) is not null)
+                GrantLocked(key, HearLocked(held.Transaction), s_keyShare);
+        }
+    }
+
     /// <summary>Restores the locks that the nodes have reported: first the held ones, then the queues.</summary>
     public void Restore(IReadOnlyList<ReportedRowLock> locks)
     {
@@ -373,7 +456,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             }
 
             RowLockGrant? grant = locked.First;
-            while (grant?.Owner.Id == writer)
+            while (grant is not null && (grant.Owner.Id == writer || grant.Owner == _standing))
                 grant = grant.Next;
             return grant?.Owner.Id;
         }
@@ -408,8 +491,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     // A bulk load is often alone in its shard, and then need not look up each key once more for every kind of holder.
     private bool HasOthersLocked(OperationId own) => _owners.Count > 1 || !_owners.ContainsKey(own);
 
-    private bool IsSilent(RowLockOwner owner, long now) =>
-        timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife && IsOpenHere?.Invoke(owner.Id) != true;
+    private bool IsSilent(RowLockOwner owner, long now) => owner != _standing
+        && timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife && IsOpenHere?.Invoke(owner.Id) != true;
 
     private RowLockOwner HearLocked(OperationId id)
     {

@@ -20,6 +20,9 @@ internal sealed record DatabaseEntry(DatabaseId Id, string Name)
     /// <summary>The home that was chosen for the database, or null if none was. See <see cref="CatalogImage.Home"/>.</summary>
     public SlotRange? Home { get; init; }
 
+    /// <summary>Whether the database has <c>colocation by_parent</c>. See <see cref="Table.IsByParent"/>.</summary>
+    public bool IsByParent { get; init; }
+
     /// <summary>The slot of its advisory locks, or null for that of the catalog. It never changes, because locks may be held.</summary>
     public Slot? LockSlot { get; init; }
 }

@@ -51,6 +51,14 @@ internal sealed record ForeignKey
     /// <summary>The <see cref="Oid"/> of the partitioned table's foreign key of which this is a partition's copy, or 0.</summary>
     public long Parent { get; init; }
 
+    /// <summary>Returns the referencing columns whose hash is the slot of the referenced row, or null if the key lacks one.</summary>
+    public int[]? MapPlacingColumns(Table referenced)
+    {
+        Dictionary<int, int> own = ReferencedColumns.Zip(Columns).ToDictionary();
+        int[] placing = referenced.PrimaryKey.GetPlacingColumns();
+        return Array.TrueForAll(placing, own.ContainsKey) ? Array.ConvertAll(placing, id => own[id]) : null;
+    }
+
     /// <summary>Returns the unique index that the foreign key references.</summary>
     public TableIndex FindTarget(Table referenced) => TryFindTarget(referenced)!;
 

@@ -54,6 +54,13 @@ internal sealed record Table
     /// <summary>The option <c>colocation</c>, or null if the table follows its database. PostgreSQL's tools are not shown it.</summary>
     public bool? Colocation { get; init; }
 
+    /// <summary>Whether the table follows its database's <c>colocation by_parent</c>. A change of this starts a new epoch.</summary>
+    public bool IsByParent { get; init; }
+
+    /// <summary>The index that is placed by the foreign key to the table's parent, or null if the table has none (R290).</summary>
+    public TableIndex? FindParentIndex() =>
+        IsByParent ? Indexes.FirstOrDefault(static index => index.Marks.HasFlag(IndexMarks.BesideParent)) : null;
+
     /// <summary>How often a new home or VACUUM FULL has moved the rows, by which an older snapshot tells that from a rewrite.</summary>
     public int MoveCount { get; init; }
 

@@ -42,6 +42,10 @@ internal sealed record TableIndex
     /// </summary>
     public IReadOnlyList<int> PlacedBy { get; init; } = [];
 
+    /// <summary>The ids of the columns in <see cref="PlacedBy"/>, or of all key columns if that is empty.</summary>
+    public int[] GetPlacingColumns() => PlacedBy.Count == 0
+        ? [.. Columns.Select(static column => column.ColumnId)] : [.. PlacedBy.Select(position => Columns[position].ColumnId)];
+
     /// <summary>Whether uniqueness is enforced on every write. False for a deferrable unique constraint.</summary>
     public bool IsUnique { get; init; }
 

@@ -42,6 +42,11 @@ internal enum IndexMarks
     /// keys of a jsonb expression begin with the empty array.
     /// </summary>
     Corrected = 64,
+
+    /// <summary>
+    /// The index is placed by the foreign key to the table's parent (R290). An entry with a NULL there is in the slot of its row.
+    /// </summary>
+    BesideParent = 128,
 }
 
 /// <summary>

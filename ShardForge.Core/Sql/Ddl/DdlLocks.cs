@@ -237,7 +237,7 @@ internal sealed class DdlLocks(DdlContext context)
 
     private static TableLockMode ModeOf(AlterAction action) => action switch
     {
-        SetOptions set when set.Options.Any(Colocation.IsOption) => TableLockMode.AccessExclusive,
+        SetOptions set when set.Options.Any(Colocation.MayMoveRows) => TableLockMode.AccessExclusive,
         ValidateConstraint or SetColumnOption or SetOptions or SetClusterIndex or SetIndexReady
             or SetColumnSetting { Setting.Name: "statistics" } => TableLockMode.ShareUpdateExclusive,
         AttachPartition or DetachPartition { IsConcurrent: true } => TableLockMode.ShareUpdateExclusive,

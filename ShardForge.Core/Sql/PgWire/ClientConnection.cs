@@ -139,7 +139,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
         if (context.Admit is { } admit)
             await admit(request, context.Engine, either.Token).ConfigureAwait(false);
         if (context.RelaysToLeader
-            && await SessionRelay.TryOpenAsync(context.Engine, request.Database, channel, either.Token).ConfigureAwait(false) is { } relay)
+            && await SessionRelay.TryOpenAsync(context.Engine, request, channel, either.Token).ConfigureAwait(false) is { } relay)
         {
             loggedIn();
             channel.WatchForEnd(() => _ = AbortUnlessGoodbyeAsync(channel));

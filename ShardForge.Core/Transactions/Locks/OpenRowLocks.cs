@@ -9,19 +9,21 @@ namespace ShardForge.Transactions.Locks;
 internal sealed class OpenRowLocks
 {
     private readonly ConcurrentDictionary<OperationId, TransactionRowLocks> _open = new();
-    private long _recoveries, _requestCount;
+    private long _requestCount;
+
+    public StandingLocks Standing { get; } = new();
 
     /// <summary>
     /// Counts how often a new leader has collected this node's locks. A grant in flight during a collection is missing from the report and
     /// must be requested again (R60).
     /// </summary>
-    public long Recoveries => Volatile.Read(ref _recoveries);
+    public long Recoveries => Standing.Recoveries;
 
     /// <summary>The number of row lock requests that this node has sent, including those to its own replicas.</summary>
     public long RequestCount => Volatile.Read(ref _requestCount);
 
     /// <summary>Counts a collection. Call this before reading the locks to report.</summary>
-    public void CountRecovery() => Interlocked.Increment(ref _recoveries);
+    public void CountRecovery() => Standing.CountRecovery(slots: null);
 
     public void CountRequest() => Interlocked.Increment(ref _requestCount);
 
@@ -40,7 +42,7 @@ internal sealed class OpenRowLocks
     public List<ReportedRowLock> Report(SlotRange slots, bool isRecovery)
     {
         if (isRecovery)
-            CountRecovery();
+            Standing.CountRecovery(slots);
         List<ReportedRowLock> found = [];
         foreach ((_, TransactionRowLocks locks) in _open)
             locks.Report(slots, found);

@@ -15,6 +15,9 @@ internal enum RollCallTopic : byte
     KeyLocks = 1,
     OpenTransactions = 2,
     TableLocks = 3,
+
+    /// <summary>From feature level 8: the node drops the numbers that it has drawn from a sequence (R291).</summary>
+    Numbers = 4,
 }
 
 /// <summary>Asks the other nodes about their locks, and ends the lease of each that does not answer (R102). Thread-safe.</summary>
@@ -35,7 +38,7 @@ internal sealed class RollCall(NodeLockLease lease, PeerNetwork network, Func<Cl
     // paused, all others seem silent, and the second time lets the links come back.
     private static readonly TimeSpan s_silenceMax = TimeSpan.FromSeconds(1), s_askedMin = TimeSpan.FromMilliseconds(200);
 
-    private readonly Func<byte[], Task<byte[]>>?[] _handlers = new Func<byte[], Task<byte[]>>?[(int)RollCallTopic.TableLocks + 1];
+    private readonly Func<byte[], Task<byte[]>>?[] _handlers = new Func<byte[], Task<byte[]>>?[(int)RollCallTopic.Numbers + 1];
 
     public void Register(RollCallTopic topic, Func<byte[], Task<byte[]>> answer) => _handlers[(int)topic] = answer;
 

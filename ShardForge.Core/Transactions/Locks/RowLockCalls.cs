@@ -14,6 +14,9 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
 
     // The slot ranges of the shards that were asked for locks. Releases look them up in the current map, so they follow splits.
     private volatile SlotRange[] _asked = [];
+
+    // The slots of the rows that were locked under a standing lock. A leader hears of those only if it collects this node's locks.
+    private volatile SlotRange[] _unasked = [];
     private long _recoveriesAtFirst;
     private int _number;
     private bool _mayBeOvertaken;
@@ -21,6 +24,8 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
     public bool HasEnded { get; private set; }
 
     public int LocksSeen { get; private set; }
+
+    private bool HasBegun => _asked.Length + _unasked.Length > 0;
 
     public Task Released { get; private set; } = Task.CompletedTask;
 
@@ -32,7 +37,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         if (!transaction.Lease.TryUse())
             await transaction.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
         using Deadline deadline = transaction.StartDeadline(cancellationToken);
-        if (_asked.Length == 0)
+        if (!HasBegun)
         {
             _recoveriesAtFirst = context.RowLocks.Recoveries;
             context.RowLocks.Add(transaction.Id, owner);
@@ -40,7 +45,8 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
 
         RowLockResult[] results = new RowLockResult[request.Items.Count];
         Array.Fill(results, new RowLockResult(RowLockOutcome.Postponed));
-        request = request with { Number = ++_number };
+        long recoveries = context.RowLocks.Recoveries;
+        request = request with { Number = ++_number, Items = UseStanding(request.Items, results) };
         if (draw is not null)
         {
             ShardRoute route = context.Router.Maps.Current!.Find(draw.Slot);
@@ -57,11 +63,41 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         }
 
         await SendAllAsync(request, results, deadline).ConfigureAwait(false);
+        for (int i = 0; i < results.Length; i++)
+        {
+            if (results[i].IsStanding)
+                context.RowLocks.Standing.Add(request.Items[i], transaction.Lease.Number, results[i].Written, recoveries);
+        }
 
         // While this node was paused, another may have rewritten the table and deleted its old storage (R121).
         if (MissesRow(request, results))
             await transaction.Lease.ConfirmAsync().ConfigureAwait(false);
         return results;
+    }
+
+    /// <summary>Fills in the results that standing locks give, and returns the items as they are to be sent (R292).</summary>
+    private IReadOnlyList<RowLockItem> UseStanding(IReadOnlyList<RowLockItem> items, RowLockResult[] results)
+    {
+        RowLockItem[]? changed = null;
+        for (int i = 0; i < items.Count; i++)
+        {
+            if (items[i] is not { Standing: not 0 } item)
+                continue;
+            if (context.RowLocks.Standing.Find(item, transaction.Lease.Number) is { } known)
+            {
+                results[i] = known;
+                SlotRange slots = context.Router.Maps.Current!.Find(item.Key).Slots;
+                if (Array.IndexOf(_unasked, slots) < 0)
+                    _unasked = [.. _unasked, slots];
+            }
+            else if (transaction.Writes.Staged is not null || !context.RowLocks.Standing.IsRepeated(item.Key))
+            {
+                // A leader does not see that a transaction has deleted the row in its own staged writes.
+                (changed ??= [.. items])[i] = item with { Standing = 0 };
+            }
+        }
+
+        return changed ?? items;
     }
 
     private static bool MissesRow(RowLockRequest request, RowLockResult[] results)
@@ -162,7 +198,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
 
     public void Lower(RowLockItem[] items, bool mayBeOvertaken)
     {
-        if (_asked.Length == 0 || HasEnded)
+        if (!HasBegun || HasEnded)
             return;
         _mayBeOvertaken |= mayBeOvertaken;
         RowLockRequest request = NewRelease(RowLockStep.Lower, mayBeOvertaken) with { Items = items };
@@ -177,7 +213,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
             return;
         HasEnded = true;
         context.RowLocks.Remove(transaction.Id);
-        if (_asked.Length == 0)
+        if (!HasBegun)
             return;
 
         // The commit has released the locks in some shards. Tell those anyway if a leader has rebuilt its lock table meanwhile, because it
@@ -211,7 +247,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
             using DeferredWakes together = DeferredWakes.Begin();
             sent.Clear();
             ShardMap map = context.Router.Maps.Current!;
-            foreach (SlotRange slots in _asked)
+            foreach (SlotRange slots in context.RowLocks.Recoveries == _recoveriesAtFirst ? _asked : [.. _asked.Union(_unasked)])
             {
                 foreach (ShardRoute route in map.FindAll(slots))
                 {

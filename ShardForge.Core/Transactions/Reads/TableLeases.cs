@@ -20,7 +20,7 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
     public const int LeasesMax = 64;
 
     // A table is worth a lease if this many statements read it within a lease's life.
-    private const int ReadsMin = 8, TablesMax = 4_096;
+    private const int ReadsMin = 8, FewLeaders = 3, TablesMax = 4_096;
 
     /// <summary>A lease's snapshot is in the past, so the history window must keep it until a statement has registered it (R28).</summary>
     public static readonly TimeSpan HistoryWindowMin = TimeSpan.FromSeconds(10);
@@ -47,6 +47,8 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
         public int Revocations { get; set; }
 
         public int Reads { get; set; }
+
+        public int ReadsNeeded { get; set; } = ReadsMin;
 
         public long CountedSince { get; set; }
 
@@ -81,8 +83,8 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
         {
             Entry entry = _tables.TryGetValue(rows.Start, out Entry? known) ? known : Add(new PlacedRange(rows, slots));
             if (_clock.GetElapsedTime(entry.CountedSince, now) > s_life)
-                (entry.CountedSince, entry.Reads) = (now, 0);
-            if (++entry.Reads >= ReadsMin)
+                (entry.CountedSince, entry.Reads, entry.ReadsNeeded) = (now, 0, CountReadsNeeded(entry.Rows));
+            if (++entry.Reads >= entry.ReadsNeeded)
                 entry.WantedAt = now;
             isWanted |= entry.IsWanted(now);
             if (entry.Grant is { } grant && _clock.GetElapsedTime(grant.AskedAt, now) < s_life)
@@ -122,6 +124,12 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
 
     /// <summary>Gives up all leases. A grant that is still on its way goes to an entry that no reader finds any more.</summary>
     public void RevokeAll() => _tables.Clear();
+
+    // Each renewal asks every leader of the table. Beyond a few of them, the reads have to pay for each, or the renewals of all nodes would
+    // grow with the square of the cluster.
+    private int CountReadsNeeded(PlacedRange rows) => context.Router.Maps.Current?.FindAll(rows.Slots ?? SlotRange.All)
+        .DistinctBy(static shard => shard.Nodes[0], StringComparer.Ordinal).Count() is > FewLeaders and int leaders
+        ? ReadsMin * leaders : ReadsMin;
 
     private Entry Add(PlacedRange rows)
     {

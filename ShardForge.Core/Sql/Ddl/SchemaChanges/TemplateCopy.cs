@@ -25,7 +25,7 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
     private readonly TransactionStore _store = context.Store;
     private readonly CancellationToken _cancellation = context.Cancellation;
 
-    public async ValueTask RunAsync(DatabaseId target, SlotRange home)
+    public async ValueTask RunAsync(DatabaseId target, SlotRange home, bool isByParent)
     {
         (Table[] tables, Sequence[] sequences) = ([.. template.Tables], [.. template.Sequences]);
         Queue<long> ids = await context.Schema.Service.Ids.TakeForTablesAsync(tables.Length + sequences.Length, _cancellation)
@@ -35,6 +35,7 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
         {
             StorageId = ids.Dequeue(),
             Epoch = null,
+            IsByParent = table.IsByParent && isByParent,
             Home = table.Colocation switch { null => home, true => colocated, false => SlotRange.All },
         });
         Dictionary<long, long> moved =

@@ -1,5 +1,6 @@
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Syntax;
@@ -14,6 +15,8 @@ internal static class Colocation
 
     public static bool IsOption(OptionItem option) => option.Name == Option;
 
+    public static bool MayMoveRows(OptionItem option) => option.Name is Option or StorageOptions.PlacedBy;
+
     /// <summary>Applies the WITH clause of a new table.</summary>
     public static Table Place(DdlContext context, Table table, IReadOnlyList<OptionItem> options)
     {
@@ -22,26 +25,51 @@ internal static class Colocation
         {
             Options = StorageOptions.Read(options.Where(static each => !IsOption(each))),
             Colocation = colocation,
+            IsByParent = IsByParent(context.Catalog, table, colocation),
             Home = context.Homes.ForTable(context.Catalog, colocation),
         };
     }
 
-    /// <summary>Applies SET or RESET of a table's options. If that changes its home, the table is rewritten online (R121).</summary>
+    /// <summary>Applies SET or RESET of a table's options. What that gives other slots is rewritten online (R121).</summary>
     public static async ValueTask<Table> AlterAsync(DdlContext context, Table old, SetOptions set)
     {
         TableChange change = new(context);
         SetOptions others = set with { Options = [.. set.Options.Where(static each => !IsOption(each))] };
+        others = old.IsPartitioned ? StorageOptions.RefusePlacement(others) : others;
         Table table = old with { Options = StorageOptions.Change(old.Options, others) };
-        if (set.Options.LastOrDefault(IsOption) is not { } option)
+        if (!set.Options.Any(MayMoveRows))
             return change.Replace(old, table);
 
-        table = table with { Colocation = option.Value is null ? null : Parse(option.Value) };
-        SlotRange home = context.Homes.ForTable(context.Catalog, table.Colocation);
-        if (home == old.Home)
-            return change.Replace(old, table);
-        return await change.RebuildAsync(old, table with { Home = home, MoveCount = old.MoveCount + 1 }, RowRewrite.Unchanged)
-            .ConfigureAwait(false);
+        if (set.Options.LastOrDefault(IsOption) is { } option)
+        {
+            table = Arrange(table with { Colocation = option.Value is null ? null : Parse(option.Value) },
+                context.Catalog, context.Homes, context.Change.GetCurrent);
+        }
+
+        if (others.Options.Any(MayMoveRows))
+        {
+            // The option of the primary key would override that of the table.
+            TableIndex key = table.PrimaryKey;
+            key = key with { Options = [.. key.Options.Where(static each => !StorageOptions.IsPlacement(each))] };
+            table = StorageOptions.Place(table with { Indexes = [key, .. table.Indexes.Skip(1)] }, context.Change.GetCurrent);
+        }
+
+        return await change.RelocateAsync(old, table).ConfigureAwait(false);
     }
+
+    /// <summary>Returns a table as its own option and that of its database would have it. Nothing is moved.</summary>
+    public static Table Arrange(Table table, CatalogImage catalog, Homes homes, Func<long, Table> getTable)
+    {
+        table = table with { Home = homes.ForTable(catalog, table.Colocation), IsByParent = IsByParent(catalog, table, table.Colocation) };
+        return table.IsByParent ? StorageOptions.Place(table, getTable) : table with
+        {
+            Indexes = [.. table.Indexes.Select(
+                index => index.Marks.HasFlag(IndexMarks.BesideParent) ? StorageOptions.Place(table, index) : index)],
+        };
+    }
+
+    private static bool IsByParent(CatalogImage catalog, Table table, bool? colocation) =>
+        colocation is null && !SchemaNames.IsTemporary(table.Schema) && catalog.Databases.Find(catalog.Database) is { IsByParent: true };
 
     /// <summary>Gives a sequence a new state in its database's home, and deletes the old one in the same commit (R122).</summary>
     public static async ValueTask MoveAsync(DdlContext context, Sequence sequence)

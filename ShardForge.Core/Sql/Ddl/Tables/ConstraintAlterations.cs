@@ -38,8 +38,12 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
             case ForeignKeyConstraint key:
                 Table changed = _references.Add(table, key, columnName);
                 ForeignKey added = changed.ForeignKeys[^1];
+                if (table.IsByParent && changed.Indexes.Count > table.Indexes.Count)
+                    changed = changed with { Indexes = [.. table.Indexes, Place(changed).Indexes[^1]] };
                 changed = !added.IsValidated && changed.Indexes.Count == table.Indexes.Count ? change.ReplaceWithNewEpoch(table, changed)
                     : await change.RebuildAsync(table, changed).ConfigureAwait(false);
+                if (table.IsByParent)
+                    changed = await change.RelocateAsync(changed, Place(changed)).ConfigureAwait(false);
                 if (added.ReferencedTable != table.Id)
                     _references.StartNewEpochOf(added.ReferencedTable);
                 return changed;
@@ -47,6 +51,8 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
                 throw SqlException.NotSupported($"ADD {constraint.GetType().Name}", constraint.Position);
         }
     }
+
+    private Table Place(Table table) => StorageOptions.Place(table, context.Change.GetCurrent);
 
     private async ValueTask<Table> AddCheckAsync(Table table, CheckConstraint check)
     {
@@ -89,7 +95,7 @@ internal sealed class ConstraintAlterations(DdlContext context, TableChange chan
 
         // The primary key replaces the hidden key, so all rows and all index entries are rewritten.
         Table changed = table with { Columns = columns[..^1], Indexes = [index, .. table.Indexes.Skip(1)] };
-        changed = StorageOptions.Place(changed, context.Change.GetCurrent);
+        changed = Place(changed);
         RowRewrite withoutHiddenKey = new(static (row, _) => new(row[..^1])) { KeepsValues = true };
         return await change.RebuildAsync(table, changed, withoutHiddenKey).ConfigureAwait(false);
     }

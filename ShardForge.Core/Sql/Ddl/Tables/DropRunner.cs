@@ -201,7 +201,8 @@ internal sealed class DropRunner(DdlContext context)
             && ForeignKeyLink.FindIndex(without, key.Columns) is null);
         if (!isNeeded)
             context.Store.DroppedKeys.Add(IndexLayout.PrefixOf(table, index));
-        TableIndex hidden = index with { Name = "(references)", Parent = 0, Marks = index.Marks & IndexMarks.Digests };
+        IndexMarks ofEntries = index.Marks & (IndexMarks.Digests | IndexMarks.BesideParent);
+        TableIndex hidden = index with { Name = "(references)", Parent = 0, Marks = ofEntries };
         context.Change.Replace(
             current, isNeeded ? current with { Indexes = [.. current.Indexes.Select(other => other == index ? hidden : other)] } : without);
         return true;

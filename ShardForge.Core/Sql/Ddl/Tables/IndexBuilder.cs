@@ -193,9 +193,10 @@ internal sealed class IndexBuilder(DdlContext context)
         : throw new SqlException(SqlState.UndefinedColumn, $"column \"{name}\"{where} does not exist", position);
 
     private static TableIndex? FindHidden(Table table, TableIndex index) =>
-        index is not { IsUnique: false, Condition: null, Included: [], PlacedBy: [], Method: null } ? null
+        index is not { IsUnique: false, Condition: null, Included: [], IsHash: false, Method: null } ? null
             : table.Indexes.FirstOrDefault(each =>
-            each is { IsHidden: true, IsPrimary: false, IsPartitionKey: false, Included: [], PlacedBy: [] }
+            each is { IsHidden: true, IsPrimary: false, IsPartitionKey: false, Included: [], IsHash: false }
+                && each.PlacedBy.SequenceEqual(index.PlacedBy) && !(each.Marks ^ index.Marks).HasFlag(IndexMarks.BesideParent)
                 && each.Columns.SequenceEqual(index.Columns));
 
     private void RejectUnsupported(CreateIndex create)

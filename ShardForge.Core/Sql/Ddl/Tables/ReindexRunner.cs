@@ -15,8 +15,6 @@ namespace ShardForge.Sql.Ddl.Tables;
 /// </summary>
 internal sealed class ReindexRunner(DdlContext context)
 {
-    private const long NoRangeYet = -1;
-
     public async ValueTask RunAsync(Reindex reindex)
     {
         Table[] named = [.. FindTables(reindex)];
@@ -59,7 +57,7 @@ internal sealed class ReindexRunner(DdlContext context)
                 continue;
             TableIndex[] indexes = [.. table.Indexes.Select(
                 index => old.Contains(index)
-                    ? IndexBuilder.WithDigests(WithSettings(table, index)) with { StorageId = NoRangeYet } : index)];
+                    ? IndexBuilder.WithDigests(WithSettings(table, index)) with { StorageId = TableChange.NoRangeYet } : index)];
             await new TableChange(context).RebuildAsync(table, table with { Indexes = indexes }).ConfigureAwait(false);
             context.Store.DroppedKeys.AddRange(old.Select(table.Storage.PrefixOf));
         }

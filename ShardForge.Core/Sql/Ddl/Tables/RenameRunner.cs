@@ -58,7 +58,10 @@ internal sealed class RenameRunner(DdlContext context)
             if (action is SetIndexStatistics statistics)
                 return SettingAlterations.With(index, statistics);
             if (action is not RenameTo rename)
-                return index with { Options = StorageOptions.Change(index.Options, (SetOptions)action, index.Method) };
+                return index with
+                {
+                    Options = StorageOptions.Change(index.Options, StorageOptions.RefusePlacement((SetOptions)action), index.Method),
+                };
             RequireFree(table.Schema, rename.NewName);
             return index with { Name = rename.NewName };
         }

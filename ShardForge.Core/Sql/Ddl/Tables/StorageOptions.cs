@@ -22,12 +22,14 @@ internal static class StorageOptions
             : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized parameter \"{option.Name}\""))];
 
     public static List<string> Change(IReadOnlyList<string> options, SetOptions set, string? method = null) =>
-        set.Options.Any(static option => option.Name == PlacedBy)
-            ? throw SqlException.NotSupported($"A change of {PlacedBy}", set.Position) :
-        [
-            .. options.Where(old => !set.Options.Any(option => old.StartsWith(option.Name + "=", StringComparison.Ordinal))),
-            .. Read(set.Options.Where(static option => option.Value is not null), method),
-        ];
+    [
+        .. options.Where(old => !set.Options.Any(option => old.StartsWith(option.Name + "=", StringComparison.Ordinal))),
+        .. Read(set.Options.Where(static option => option.Value is not null), method),
+    ];
+
+    /// <summary>Returns the options, unless they change <c>placed_by</c>, which only a table that has rows of its own allows.</summary>
+    public static SetOptions RefusePlacement(SetOptions set) => set.Options.Any(static option => option.Name == PlacedBy)
+        ? throw SqlException.NotSupported($"A change of {PlacedBy} of an index or a partitioned table", set.Position) : set;
 
     public static List<string> RenameColumn(IReadOnlyList<string> options, string column, string newName) =>
     [
@@ -36,44 +38,52 @@ internal static class StorageOptions
     ];
 
     /// <summary>
-    /// Chooses the columns that decide the slots of a table's rows and index entries. The table must be new or about to be rewritten.
+    /// Chooses the columns that decide the slots of a table's rows and index entries.
+    /// For a table that has rows, <see cref="TableChange.RelocateAsync"/> follows.
     /// </summary>
     public static Table Place(Table table, Func<long, Table> getTable)
     {
         TableIndex key = table.PrimaryKey;
         key = key with { PlacedBy = FindNamed(table, key, [.. table.Options, .. key.Options]) ?? FindParent(table, getTable) };
-        Table placed = table with { Indexes = [key] };
-        return table with { Indexes = [key, .. table.Indexes.Skip(1).Select(index => Place(placed, index))] };
+        Table placed = table with { Indexes = [key, .. table.Indexes.Skip(1).Select(index => Place(table, key, index, parent: []))] };
+        if (!table.IsByParent || table.IsPartitioned || key.PlacedBy.Count > 0)
+            return placed;
+        int[] parent = ParentChoice.Choose(placed, getTable);
+        return table with { Indexes = [key, .. table.Indexes.Skip(1).Select(index => Place(table, key, index, parent))] };
     }
 
     /// <summary>
-    /// Chooses an index's placement. A unique index that starts with the table's placement columns is co-located with the rows.
+    /// Chooses an index's placement. A unique index that starts with the table's placement columns is co-located with the rows, and any
+    /// index that starts with the foreign key to the table's parent with that parent.
     /// </summary>
-    public static TableIndex Place(Table table, TableIndex index)
+    public static TableIndex Place(Table table, TableIndex index) =>
+        Place(table, table.PrimaryKey, index, table.FindParentIndex()?.GetPlacingColumns() ?? []);
+
+    /// <summary>Whether an index has the option <c>placed_by</c>.</summary>
+    public static bool IsNamed(TableIndex index) => NamesOf(index.Options) is not null;
+
+    public static bool IsPlacement(string option) => option.StartsWith(PlacedBy + "=", StringComparison.Ordinal);
+
+    private static TableIndex Place(Table table, TableIndex key, TableIndex index, int[] parent)
     {
-        int[] withRows = index.IsUnique || index.IsDeferrable ? FindLeading(index, PlacingColumnsOf(table)) : [];
-        return index with { PlacedBy = FindNamed(table, index, index.Options) ?? (index.IsHash ? [0] : withRows) };
+        int[]? named = FindNamed(table, index, index.Options);
+        if (index is { Method: null, IsHash: false, IsCheckedAfterwards: false, IsPartitionKey: false }
+            && FindLeading(index, parent) is [_, ..] leading && named?.SequenceEqual(leading) != false)
+        {
+            return index with { PlacedBy = leading, Marks = index.Marks | IndexMarks.BesideParent };
+        }
+
+        int[] withRows = index.IsUnique || index.IsDeferrable ? FindLeading(index, key.GetPlacingColumns()) : [];
+        return index with { PlacedBy = named ?? (index.IsHash ? [0] : withRows), Marks = index.Marks & ~IndexMarks.BesideParent };
     }
 
     /// <summary>
     /// If the primary key starts with a foreign key, returns the key positions that co-locate each row with its parent row.
     /// </summary>
-    private static int[] FindParent(Table table, Func<long, Table> getTable)
-    {
-        foreach (ForeignKey key in table.ForeignKeys.Where(key => key.ReferencedTable != table.Id))
-        {
-            Dictionary<int, int> own = key.ReferencedColumns.Zip(key.Columns).ToDictionary();
-            int[] columns = Array.ConvertAll(PlacingColumnsOf(getTable(key.ReferencedTable)), id => own.GetValueOrDefault(id));
-            if (FindLeading(table.PrimaryKey, columns) is [_, ..] positions)
-                return positions;
-        }
-
-        return [];
-    }
-
-    private static int[] PlacingColumnsOf(Table table) => table.PrimaryKey.PlacedBy.Count == 0
-        ? [.. table.PrimaryKey.Columns.Select(static column => column.ColumnId)]
-        : [.. table.PrimaryKey.PlacedBy.Select(position => table.PrimaryKey.Columns[position].ColumnId)];
+    private static int[] FindParent(Table table, Func<long, Table> getTable) => table.ForeignKeys
+        .Where(key => key.ReferencedTable != table.Id)
+        .Select(key => FindLeading(table.PrimaryKey, key.MapPlacingColumns(getTable(key.ReferencedTable)) ?? []))
+        .FirstOrDefault(static positions => positions.Length > 0, []);
 
     /// <returns>The positions of the columns in the index, or an empty array if the index does not start with them.</returns>
     private static int[] FindLeading(TableIndex index, int[] columns)
@@ -96,7 +106,7 @@ internal static class StorageOptions
     }
 
     private static string[]? NamesOf(IReadOnlyList<string> options) =>
-        options.LastOrDefault(static option => option.StartsWith(PlacedBy + "=", StringComparison.Ordinal)) is not { } list ? null
+        options.LastOrDefault(IsPlacement) is not { } list ? null
         : [.. list[(PlacedBy.Length + 1)..].Split(',').Select(static name => SqlParser.ParseExpression(name) is ColumnReference column
             ? column.Name : throw new SqlException(SqlState.InvalidParameterValue, $"{PlacedBy} must be a list of columns"))];
 }

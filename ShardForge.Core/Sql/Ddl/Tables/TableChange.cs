@@ -7,6 +7,9 @@ namespace ShardForge.Sql.Ddl.Tables;
 /// <summary>Replaces a table's definition, with as much work on the existing rows as the change needs.</summary>
 internal sealed class TableChange(DdlContext context)
 {
+    /// <summary>The storage id of an index that is to be built again, in a new key range.</summary>
+    public const long NoRangeYet = -1;
+
     /// <summary>
     /// Applies a catalog-only change, such as a rename, a new default or a drop. No row is read, and writers that still use the old
     /// definition do no harm.
@@ -38,6 +41,35 @@ internal sealed class TableChange(DdlContext context)
             context.Store.DroppedKeys.Add(old.Storage.TablePrefix);
         return context.OnlyValidates ? Replace(old, table) : ReplaceWithNewEpoch(old, table);
     }
+
+    /// <summary>Applies another home or placement. It rewrites the table if its rows move, and otherwise the indexes that do.</summary>
+    public async ValueTask<Table> RelocateAsync(Table old, Table table)
+    {
+        if (MovesRows(old, table))
+            return await RebuildAsync(old, table with { MoveCount = old.MoveCount + 1 }, RowRewrite.Unchanged).ConfigureAwait(false);
+        if (FindMovedIndexes(old, table) is not [_, ..] moved)
+            return old.IsByParent == table.IsByParent ? Replace(old, table) : ReplaceWithNewEpoch(old, table);
+        TableIndex[] indexes = [.. table.Indexes.Select(
+            index => Array.Exists(moved, each => each.Id == index.Id) ? index with { StorageId = NoRangeYet } : index)];
+        table = await RebuildAsync(old, table with { Indexes = indexes }).ConfigureAwait(false);
+        context.Store.DroppedKeys.AddRange(moved.Select(old.Storage.PrefixOf));
+        return table;
+    }
+
+    /// <summary>Whether <see cref="RelocateAsync"/> would have anything to do.</summary>
+    public static bool IsRelocated(Table old, Table table) =>
+        old.IsByParent != table.IsByParent || MovesRows(old, table) || FindMovedIndexes(old, table).Length > 0;
+
+    private static bool MovesRows(Table old, Table table) => old.Home != table.Home || !HaveSameSlots(old.PrimaryKey, table.PrimaryKey);
+
+    private static TableIndex[] FindMovedIndexes(Table old, Table table) =>
+        [.. old.Indexes.Skip(1).Where(index => table.Indexes.Any(other => other.Id == index.Id && !HaveSameSlots(index, other)))];
+
+    private static bool HaveSameSlots(TableIndex index, TableIndex other) => (index.Marks & IndexMarks.BesideParent)
+        == (other.Marks & IndexMarks.BesideParent) && PlacingOf(index).SequenceEqual(PlacingOf(other));
+
+    private static IEnumerable<int> PlacingOf(TableIndex index) =>
+        index.PlacedBy.Count == 0 && (index.IsUnique || index.IsDeferrable) ? Enumerable.Range(0, index.Columns.Count) : index.PlacedBy;
 
     /// <summary>Checks all rows against a foreign key that the table already has.</summary>
     public ValueTask<Table> RevalidateAsync(Table table, ForeignKey key) =>

@@ -35,6 +35,9 @@ internal sealed class InsertNode : PlanNode, IRowChange
     /// <summary>For each column, its sequence, or null if it has none.</summary>
     public required Sequence?[] Sequences { get; init; }
 
+    /// <summary>The key column that gets its number from this node's pool, after all other columns, or null (R291).</summary>
+    public PooledKey? Pooled { get; init; }
+
     public required RowConstraints Rules { get; init; }
 
     public required AsyncChecks? Checks { get; init; }
@@ -68,7 +71,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     /// <summary>Whether the statement only writes a few listed rows, whose locks fit into one request.</summary>
     public bool IsShortList => IsPlain && Source is ValuesNode { Rows.Count: > 1 and <= LocksAhead.RowsMax };
 
-    public bool ReadsOnlyItsKeys => NeedsNoSnapshot && OnConflict is null && NextValues.Length == 0;
+    public bool ReadsOnlyItsKeys => NeedsNoSnapshot && OnConflict is null && NextValues.Length == 0 && Pooled is null;
 
     public bool NeedsNoSnapshot => Checks is null && Triggers?.NeedsSnapshot != true && Policies?.ReadsTables != true
         && OnConflict?.Update is null or { Steps: null, NeedsSnapshot: false };
@@ -95,7 +98,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         && PureExpressions.AreStable(((ValuesNode)Source).Rows[0].Concat(Values.OfType<BoundExpression>()));
 
     // The sequences from which every row draws a value, and their OIDs.
-    private Sequence[] Drawn => field ??= [.. Sequences.Where((_, i) => Values[i] is null).OfType<Sequence>()];
+    private Sequence[] Drawn => field ??= [.. Sequences.Where((_, i) => Values[i] is null && i != Pooled?.Ordinal).OfType<Sequence>()];
 
     public uint[] NextValues => field ??= Array.ConvertAll(Drawn, static sequence => Oids.Of(sequence.Id));
 
@@ -103,7 +106,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
     private int[] EarlyReferences => field ??= [.. Table.ForeignKeys.SelectMany(static key => key.Columns).Select(Table.IndexOfColumn)
         .Where(i => Table.Columns[i].Generated is null && Values[i] is { } value && PureExpressions.AreStable([value]))];
 
-    public override string Describe() => $"Insert on {Table.Name}";
+    public override string Describe() => Pooled?.Parent is not { } parent ? $"Insert on {Table.Name}"
+        : $"Insert on {Table.Name} beside {string.Join(", ", parent.Index.PlacedBy.Select(at => Table.Columns[parent.Ordinals[at]].Name))}";
 
     public override IEnumerable<(string Key, string? Value)> DescribeParts() => DescribeChange("Insert", Table.Name);
 
@@ -122,12 +126,21 @@ internal sealed class InsertNode : PlanNode, IRowChange
         {
             if (Values[i] is not null || Table.Columns[i].IsHidden)
                 row[i] = Values[i]?.Evaluate(shown, run) ?? SqlValue.From(Guid.Empty);
+            else if (i == Pooled?.Ordinal)
+                continue;
             else if (locks.PeekNumber(Sequences[i]!) is { } number)
                 row[i] = Casts.ToInteger(number, Table.Columns[i].Type);
             else if (locks.CanDraw(undrawn = NumberedKey))
                 row[i] = Casts.ToInteger(Sequences[i]!.Start, Table.Columns[i].Type);       // any number passes NOT NULL
             else
                 return false;
+        }
+
+        if (Pooled is { } key)
+        {
+            if (locks.PeekNumber(key, row) is not { } pooled)
+                return false;
+            row[key.Ordinal] = Casts.ToInteger(pooled, Table.Columns[key.Ordinal].Type);
         }
 
         Rules.Generate(row, shown, run);
@@ -163,13 +176,15 @@ internal sealed class InsertNode : PlanNode, IRowChange
     {
         for (int i = 0; i < row.Length; i++)
         {
-            if (Values[i] is null && Sequences[i] is { } sequence)
+            if (Values[i] is null && Sequences[i] is { } sequence && i != Pooled?.Ordinal)
             {
                 row[i] = Casts.ToInteger(
                     await run.Sequences!.NextAsync(sequence, run.Cancellation).ConfigureAwait(false), Table.Columns[i].Type);
             }
         }
 
+        if (Pooled is not null)
+            await TakePooledAsync(row, run).ConfigureAwait(false);
         Rules.Generate(row, source, run);
         Rules.CopyToSlots(row, source);
         Rules.Check(row, source, run);
@@ -413,13 +428,30 @@ internal sealed class InsertNode : PlanNode, IRowChange
                 row[i] = value.Evaluate(source, run);
             else if (Table.Columns[i].IsHidden)
                 row[i] = SqlValue.From(run.Store.NextRowId());
-            else
+            else if (i != Pooled?.Ordinal)
                 return NumberAsync(row, i, source, run);
         }
 
+        return Pooled is null ? new(Generate(row, source, run)) : NumberLastAsync(row, source, run);
+    }
+
+    private SqlValue[] Generate(SqlValue[] row, SqlValue[] source, StatementRun run)
+    {
         if (Triggers?.HasBeforeRow != true)
             Rules.Generate(row, source, run);
-        return new(row);
+        return row;
+    }
+
+    private async ValueTask<SqlValue[]> NumberLastAsync(SqlValue[] row, SqlValue[] source, StatementRun run)
+    {
+        await TakePooledAsync(row, run).ConfigureAwait(false);
+        return Generate(row, source, run);
+    }
+
+    private async ValueTask TakePooledAsync(SqlValue[] row, StatementRun run)
+    {
+        long number = await run.Sequences!.NextAsync(Pooled!, row, run.Cancellation).ConfigureAwait(false);
+        row[Pooled!.Ordinal] = Casts.ToInteger(number, Table.Columns[Pooled.Ordinal].Type);
     }
 
     private async ValueTask<SqlValue[]> NumberAsync(SqlValue[] row, int at, SqlValue[] source, StatementRun run)

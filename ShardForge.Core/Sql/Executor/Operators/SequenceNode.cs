@@ -52,7 +52,7 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
                 return SqlValue.From(await session.Sequences.NextAsync(sequence!, run.Cancellation).ConfigureAwait(false));
             case "setval":
                 SequenceState set = new(values[1].Integer, IsCalled: values.Length == 2 || values[2].Boolean);
-                await session.Sequences.SetAsync(sequence!, set, run.Cancellation).ConfigureAwait(false);
+                await session.Sequences.SetAsync(sequence!, set, run.Context.Server!.Catalog, run.Cancellation).ConfigureAwait(false);
                 return values[1];
             case "currval" or "lastval":
                 if (sequence is null && session.Sequences.LastSequence is { } last)

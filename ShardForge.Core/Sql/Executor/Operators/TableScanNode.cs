@@ -383,7 +383,8 @@ internal sealed class TableScanNode : PlanNode
     public PlacedRange? SinglePlaceOf(StatementRun run, SqlValue[] seed) =>
         _range.TryEncodeSingle(Layout.Columns, seed, run, out ReadOnlySpan<byte> prefix) ? PlaceOf(prefix, run, seed) : null;
 
-    public bool IsInOneShard => Layout.IsPlacedWithin(_range.Conditions.Count);
+    public bool IsInOneShard => Layout.IsPlacedWithin(_range.Conditions.Count)
+        && !(_range.HasNull && Layout.Index.Marks.HasFlag(IndexMarks.BesideParent));
 
     /// <summary>Whether <see cref="LocalLookups"/> can stand in for executions of this scan.</summary>
     public bool CanBeBatched => _canBeBatched ??= KeySlot < 0 && !IsReverse && IsPureRange;

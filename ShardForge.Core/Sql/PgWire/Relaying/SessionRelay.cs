@@ -21,12 +21,13 @@ internal sealed class SessionRelay(PeerNetwork network, string node, long id, St
     private readonly AnswerTracker _answers = new();
     private long _sent;
 
-    /// <summary>Starts a session on the database's leader, with the startup message that the channel has just read.</summary>
+    /// <summary>Starts a session on its database's or tenant's leader, with the startup message that the channel has just read.</summary>
     /// <returns>Null if the session has to run here, because this node is the leader or cannot reach it.</returns>
     public static async Task<SessionRelay?> TryOpenAsync(
-        SqlEngine engine, string database, ClientChannel channel, CancellationToken cancellationToken)
+        SqlEngine engine, StartupRequest request, ClientChannel channel, CancellationToken cancellationToken)
     {
-        string? leader = await DatabaseLeader.FindAsync(engine, database, cancellationToken).ConfigureAwait(false);
+        string? leader = await DatabaseLeader
+            .FindAsync(engine, request.Database, DatabaseLeader.FindHash(request.Settings), cancellationToken).ConfigureAwait(false);
         if (!engine.Peers.Others.Any(each => each.NodeId == leader))
             return null;
         SessionRelay relay = new(

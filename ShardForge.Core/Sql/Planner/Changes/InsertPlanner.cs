@@ -11,6 +11,7 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner.Joins;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -79,6 +80,8 @@ internal sealed class InsertPlanner(PlanContext plan)
         Inserted = target.Names;
         target.Security?.IsRead = AreRowsRead || insert.OnConflict is { Constraint: not null } or { Keys.Count: > 0 };
         target.Security?.NoteReads(target, scope, where: null, [], insert.Returning);
+        Sequence?[] sequences = [.. table.Columns.Zip(columns,
+            (own, given) => (own.SequenceId ?? given.SequenceId) is { } id ? plan.Catalog.GetSequence(id) : null)];
         InsertNode node = new InsertNode
         {
             Source = SubqueryBinder.Apply(source, defaults),
@@ -86,8 +89,8 @@ internal sealed class InsertPlanner(PlanContext plan)
             SourceOnlyReads = plan.Targets.Count == 1 && !plan.CallsVolatileRoutine,
             IsCopy = CopiedRows is not null,
             Values = values,
-            Sequences = [.. table.Columns.Zip(columns,
-                (own, given) => (own.SequenceId ?? given.SequenceId) is { } id ? plan.Catalog.GetSequence(id) : null)],
+            Sequences = sequences,
+            Pooled = PooledKey.Of(table, i => values[i] is null && table.Columns[i].SequenceId is not null ? sequences[i] : null),
             Rules = rules,
             Checks = checks,
             Triggers = new TriggerPlanner(plan).Bind(table, TriggerType.Insert),

@@ -269,6 +269,7 @@ internal sealed class CatalogBuilder
             Home = SettingCells.ToHome(row[18]) ?? SlotRange.All,
             Colocation = row[19].IsNull ? null : row[19].Boolean,
             MoveCount = (int)row[20].Integer,
+            IsByParent = !row[21].IsNull,
             Oid = row[5].Integer,
             Columns = [.. columns],
             Indexes = [.. indexes.Select(ToIndex)],

@@ -59,7 +59,8 @@ internal static class CatalogRows
                 : Cell.Array(SqlTypes.Int4, table.DroppedNumbers.Select(static number => Cell.Number(number))),
             table.Home == SlotRange.All ? SqlValue.Null : SettingCells.Of(table.Home),
             table.Colocation is { } colocation ? SqlValue.From(colocation) : SqlValue.Null,
-            table.MoveCount == 0 ? SqlValue.Null : Cell.Number(table.MoveCount));
+            table.MoveCount == 0 ? SqlValue.Null : Cell.Number(table.MoveCount),
+            table.IsByParent ? SqlValue.From(true) : SqlValue.Null);
         for (int i = 0; i < table.Columns.Count; i++)
         {
             Column column = table.Columns[i];

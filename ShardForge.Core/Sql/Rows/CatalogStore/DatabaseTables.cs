@@ -11,7 +11,8 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// <summary>The system tables that store databases, and the place of each database's catalog rows among those of the cluster.</summary>
 /// <remarks><code>
 /// 85 contents    (database, key of a catalog row)    the value of that row
-/// 86 databases   (name)                              id, is a template, allows connections, connection limit, home, slot of its locks
+/// 86 databases   (name)                              id, is a template, allows connections, connection limit, home, slot of its locks,
+///                                                    is by parent
 /// 87 settings    (database, role)                    list of name=value
 /// </code>
 /// The catalog rows of the default database are stored under their own keys, and those of any other database inside table 85. So a new
@@ -27,7 +28,7 @@ internal static class DatabaseTables
 
     public static readonly Table Databases = SystemTables.Define(86, "databases", 1, ("name", SqlTypes.Text), ("id", SqlTypes.Oid),
         ("is_template", SqlTypes.Boolean), ("allows_connections", SqlTypes.Boolean), ("connection_limit", SqlTypes.Int4),
-        ("home", SqlTypes.Int4.Array), ("lock_slot", SqlTypes.Int4));
+        ("home", SqlTypes.Int4.Array), ("lock_slot", SqlTypes.Int4), ("is_by_parent", SqlTypes.Boolean));
 
     public static readonly Table Settings = SystemTables.Define(
         87, "settings", 2, ("database", SqlTypes.Int8), ("role", SqlTypes.Int8), ("settings", SqlTypes.Text.Array));
@@ -44,7 +45,8 @@ internal static class DatabaseTables
     public static StoredEntry RowOf(DatabaseEntry database) =>
         SecurityTables.Row(Databases, Text(database.Id.IsDefault ? "" : database.Name),
         Number(database.Id.Number), Flag(database.IsTemplate), Flag(database.AllowsConnections), Number(database.ConnectionLimit),
-        SettingCells.Of(database.Home), database.LockSlot is { } slot ? Number(slot.Value) : SqlValue.Null);
+        SettingCells.Of(database.Home), database.LockSlot is { } slot ? Number(slot.Value) : SqlValue.Null,
+        database.IsByParent ? SqlValue.From(true) : SqlValue.Null);
 
     public static DatabaseEntry ToDatabase(SqlValue[] row) => new(new DatabaseId((uint)row[1].Integer), row[0].Text)
     {
@@ -53,6 +55,7 @@ internal static class DatabaseTables
         ConnectionLimit = (int)row[4].Integer,
         Home = SettingCells.ToHome(row[5]),
         LockSlot = row[6].IsNull ? null : new Slot((ushort)row[6].Integer),
+        IsByParent = !row[7].IsNull,
     };
 
     /// <summary>Returns the row with the settings of a scope, which is a delete if there are none.</summary>

@@ -58,7 +58,7 @@ internal static class SystemTables
         ("strategy", SqlTypes.Int2), ("parent", SqlTypes.Int8), ("bound", StoredLists.ListOf(SqlTypes.Int2, SqlTypes.Bytea)),
         ("inherits", SqlTypes.Int8), ("has_had_heirs", SqlTypes.Boolean), ("also_inherits", SqlTypes.Int8.Array),
         ("dropped_numbers", SqlTypes.Int4.Array), ("home", SqlTypes.Int4.Array), ("colocation", SqlTypes.Boolean),
-        ("move_count", SqlTypes.Int4));
+        ("move_count", SqlTypes.Int4), ("is_by_parent", SqlTypes.Boolean));
 
     public static readonly Table Columns = Define(
         4, "columns", 2, ("table", SqlTypes.Int8), ("id", SqlTypes.Int4), ("position", SqlTypes.Int4), ("name", SqlTypes.Text),

@@ -4,6 +4,7 @@ using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions.Locks;
 
 namespace ShardForge.Sql.Rows.Locks;
@@ -39,6 +40,10 @@ internal sealed class LocksAhead(TransactionStore store, SessionSequences? seque
         _draws[sequence.StateId] = earlier + 1;
         return sequences?.PeekAhead(sequence, earlier);
     }
+
+    /// <summary>Returns the number that a listed row will get from this node's pool, or null if that has to be filled first.</summary>
+    public long? PeekNumber(PooledKey key, SqlValue[] row) => !TryAdd(new TableLock(key.Sequence.Id, TableLockMode.RowExclusive)) ? null
+        : PeekNumber(key.Sequence) ?? sequences?.TryDrawAhead(key, row);
 
     /// <summary>Whether the lock request can itself draw the number for such a key. This takes the lock on the sequence.</summary>
     public bool CanDraw([NotNullWhen(true)] NumberedKey? key) =>

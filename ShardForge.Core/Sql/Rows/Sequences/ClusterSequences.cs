@@ -28,6 +28,7 @@ internal sealed class ClusterSequences : IPeerRequestHandler
     public ClusterSequences(StoreClient client, PeerBroadcast peers, SharedKey catalogVersion)
     {
         (_client, _peers, Server) = (client, peers, new SequenceServer(client, peers, catalogVersion));
+        Pools = new NodeNumbers(client.Context, this);
         peers.Register(PeerService.Sequences, this);
         peers.Register(PeerService.SequenceNumbers, Server);
     }
@@ -44,6 +45,8 @@ internal sealed class ClusterSequences : IPeerRequestHandler
     }
 
     public SequenceServer Server { get; }
+
+    public NodeNumbers Pools { get; }
 
     /// <summary>How many requests for numbers this node has sent to others.</summary>
     public long RequestCount => Interlocked.Read(ref _requestCount);

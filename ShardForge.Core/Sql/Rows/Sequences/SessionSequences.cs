@@ -115,6 +115,33 @@ internal sealed class SessionSequences(IRowsSession session)
         return numbers.First;
     }
 
+    /// <summary>Takes the number for the key of a new row, whose other columns are known (R291).</summary>
+    public async ValueTask<long> NextAsync(PooledKey key, SqlValue[] row, CancellationToken cancellationToken)
+    {
+        Sequence sequence = key.Sequence;
+        if (ScopeOf(sequence) == SequenceScope.Committed)
+        {
+            using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
+            long? taken = TakeAhead(sequence)?.First ?? await Cluster.Pools.TakeAsync(key, row, cancellationToken).ConfigureAwait(false);
+            if (taken is { } number)
+            {
+                Shown = Shown.AfterDrawing(sequence.Id, number);
+                return number;
+            }
+        }
+
+        return await NextAsync(sequence, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Takes such a number for a coming call, or returns null if that needs a request.</summary>
+    public long? TryDrawAhead(PooledKey key, SqlValue[] row)
+    {
+        if (ScopeOf(key.Sequence) != SequenceScope.Committed || Cluster.Pools.TryTake(key, row) is not { } number)
+            return null;
+        _ahead.Add((key.Sequence.StateId, number));
+        return number;
+    }
+
     private NumberRun? TakeAhead(Sequence sequence)
     {
         if (_ahead.Count == 0 || PeekAhead(sequence, skipped: 0) is not { } number)
@@ -134,7 +161,7 @@ internal sealed class SessionSequences(IRowsSession session)
             sequence.StateId, first, isOfTruncate ? SystemTransactions.ForDrops : SystemTransactions.Options, cancellationToken);
     }
 
-    public async ValueTask SetAsync(Sequence sequence, SequenceState state, CancellationToken cancellationToken)
+    public async ValueTask SetAsync(Sequence sequence, SequenceState state, CatalogImage catalog, CancellationToken cancellationToken)
     {
         using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
         SequenceRule rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
@@ -145,6 +172,9 @@ internal sealed class SessionSequences(IRowsSession session)
         }
 
         await Cluster.SetAsync(rule, isCached: sequence.Cache > 1, state, cancellationToken).ConfigureAwait(false);
+        if (ScopeOf(sequence) != SequenceScope.Private
+            && catalog.Tables.Any(table => table.IsByParent && table.Columns.Any(column => column.SequenceId == sequence.Id)))
+            await Cluster.Pools.ForgetEverywhereAsync(rule.StateId).WaitAsync(cancellationToken).ConfigureAwait(false);
         if (state.IsCalled)
             Shown = Shown.With(sequence.Id, state.Last);
     }

@@ -37,6 +37,9 @@ internal sealed class IndexLayout
     // The positions of the partition key columns. Empty for a local index whose columns do not determine the row's slot.
     private readonly int[] _placing;
     private readonly bool _isPlacedAsEncoded;
+
+    // Otherwise all rows without a parent would have their entries in one slot, which no split divides.
+    private readonly bool _keepsNullsBesideRows;
     private readonly int[] _storedOrdinals;
     private readonly int[] _storedIds;
     private readonly SqlType[] _storedTypes;
@@ -95,6 +98,7 @@ internal sealed class IndexLayout
             : Array.ConvertAll(_primary._placing, position => Array.IndexOf(Ordinals, _primary.Ordinals[position]));
         if (_placing.Contains(-1))
             _placing = [];
+        _keepsNullsBesideRows = index.Marks.HasFlag(IndexMarks.BesideParent) && !index.IsNullsNotDistinct;
         _isPlacedAsEncoded = _placing.SequenceEqual(Enumerable.Range(0, Columns.Length))
             && Array.TrueForAll(Columns, static column => !column.IsDescending && !column.IsNullsFirst);
 
@@ -233,7 +237,7 @@ internal sealed class IndexLayout
         int end = entry.WrittenCount;
         if (!Index.IsUnique || (hasNull && !Index.IsNullsNotDistinct))
             _primary.AppendColumns(entry, row, rowKey);
-        TableKey.AppendSlot(entry, _placing.Length > 0 ? SlotOf(entry.WrittenSpan[_head.Length..end])
+        TableKey.AppendSlot(entry, IsPlaced(entry.WrittenSpan[_head.Length..end]) ? SlotOf(entry.WrittenSpan[_head.Length..end])
             : rowKey.IsEmpty ? _primary.SlotOf(entry.WrittenSpan[end..]) : NamespaceKey.SlotOf(rowKey));
         int keyBytes = entry.WrittenCount;
         if (Index.IsUnique)
@@ -319,7 +323,35 @@ internal sealed class IndexLayout
     /// Returns the slots that can hold keys with the given leading columns: one slot if they determine it, and otherwise the home.
     /// </summary>
     public SlotRange SlotsOf(ReadOnlySpan<byte> columns, int columnCount) =>
-        IsPlacedWithin(columnCount) && SlotOf(columns).Value is var slot ? new SlotRange(slot, slot) : Home;
+        IsPlacedWithin(columnCount) && IsPlaced(columns) ? SlotRange.Of(SlotOf(columns)) : Home;
+
+    /// <summary>Returns the slot of a row's entry from its partition key columns alone, or null if one of them is NULL.</summary>
+    public Slot? FindPlace(SqlValue[] row)
+    {
+        ArrayBufferWriter<byte> placing = s_placing ??= new ArrayBufferWriter<byte>();
+        placing.ResetWrittenCount();
+        foreach (int position in _placing)
+        {
+            if (row[Ordinals[position]].IsNull)
+                return null;
+            KeyEncoding.Append(placing, KeyColumn.Ascending(Columns[position].Type), row[Ordinals[position]]);
+        }
+
+        return Home.Place(Slot.OfPartitionKey(placing.WrittenSpan));
+    }
+
+    /// <summary>Whether these encoded columns decide the slot of their entry, which is otherwise that of its row.</summary>
+    private bool IsPlaced(ReadOnlySpan<byte> columns)
+    {
+        for (int i = 0; _keepsNullsBesideRows && i < _placing.Length; i++)
+        {
+            ReadOnlySpan<byte> from = Skip(columns, _placing[i]);
+            if (KeyEncoding.Read(ref from, Columns[_placing[i]]).IsNull)
+                return false;
+        }
+
+        return _placing.Length > 0;
+    }
 
     /// <summary>
     /// Computes a key's slot. <paramref name="columns"/> must hold the encoded columns at least up to the last partition key column.
@@ -367,7 +399,7 @@ internal sealed class IndexLayout
         if (Inverted is not null)
             return _primary.SlotOfEntry(Inverted.RowKeyOf(key));
         ReadOnlySpan<byte> columns = ColumnsIn(key), rest = Skip(columns, Columns.Length);
-        return _placing.Length > 0 ? SlotOf(columns[..^rest.Length]) : _primary.SlotOf(rest);
+        return IsPlaced(columns) ? SlotOf(columns[..^rest.Length]) : _primary.SlotOf(rest);
     }
 
     /// <summary>Returns the encoded key columns of an entry. They cannot be encoded again from what <see cref="Read"/> returns.</summary>

@@ -1,7 +1,10 @@
+using System.Globalization;
 using ShardForge.Consensus;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Databases;
@@ -10,6 +13,8 @@ namespace ShardForge.Sql.Session.Databases;
 /// <remarks>The answer only places sessions, which work on any node. So it may be out of date.</remarks>
 internal static class DatabaseLeader
 {
+    private const string HashSetting = "shardforge.tenant_hash";
+
     /// <summary>Whether this node leads the engine's database, as far as it knows without I/O.</summary>
     public static bool IsHere(SqlEngine engine)
     {
@@ -19,8 +24,22 @@ internal static class DatabaseLeader
             && context.FindLocalReplica?.Invoke(map.Find(SlotOf(cluster, database)).Shard) is { Status.Role: RaftRole.Leader };
     }
 
-    /// <returns>The node, or null if there is no such database or its shard has no leader.</returns>
-    public static async Task<string?> FindAsync(SqlEngine engine, string name, CancellationToken cancellationToken)
+    /// <summary>Returns the hash that places the rows of a tenant.</summary>
+    public static Slot HashOf(SqlType type, SqlValue tenant) => TableKey.SlotOf([type], [tenant]);
+
+    /// <summary>Returns the options of a session that is to run at a tenant's leader. The tenants of one shard share them.</summary>
+    /// <remarks>A driver keeps a pool for each connection string, so the string must not name the tenant itself.</remarks>
+    public static string OptionsFor(SqlEngine engine, Slot hash) =>
+        $"-c {HashSetting}={engine.Client.Context.Router.Maps.Current?.Find(hash).Slots.First ?? 0}";
+
+    /// <summary>Returns the hash that <see cref="OptionsFor"/> has put among the settings of a session, or null.</summary>
+    public static Slot? FindHash(List<(string Name, string Value)> settings) =>
+        ushort.TryParse(settings.FindLast(static each => each.Name == HashSetting).Value, CultureInfo.InvariantCulture, out ushort hash)
+            ? new Slot(hash) : null;
+
+    /// <summary>Finds the leader of a database, or of the tenant with a hash in it.</summary>
+    /// <returns>The node, or null if there is no such database or the shard has no leader.</returns>
+    public static async Task<string?> FindAsync(SqlEngine engine, string name, Slot? tenant, CancellationToken cancellationToken)
     {
         try
         {
@@ -30,7 +49,7 @@ internal static class DatabaseLeader
 
             // A node without a replica of the shard learns its leader from the answer to a read of any key there.
             TransactionContext context = engine.Client.Context;
-            Slot slot = SlotOf(cluster, database);
+            Slot slot = tenant is { } hash ? (Homes.Of(cluster, database) ?? SlotRange.All).Place(hash) : SlotOf(cluster, database);
             byte[] key = NamespaceKey.Create(KeyNamespace.Tables, NamespaceKey.BytesOf(CatalogRows.VersionKey), slot);
             await context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
             return context.Router.GetLeader(context.Router.Maps.Current!.Find(slot).Shard);

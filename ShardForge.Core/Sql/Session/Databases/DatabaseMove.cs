@@ -72,9 +72,11 @@ internal sealed class DatabaseMove(SqlSession session, DdlContext context)
     private IEnumerable<ParsedStatement> StepsFor(CatalogImage catalog)
     {
         Homes homes = session.Engine.Homes;
-        foreach (Table table in catalog.Tables.Where(static each => !SchemaNames.IsTemporary(each.Schema)))
+
+        // A table's placement may follow that of its parent, which is usually the older one.
+        foreach (Table table in catalog.Tables.Where(static each => !SchemaNames.IsTemporary(each.Schema)).OrderBy(static each => each.Id))
         {
-            if (table.Home == homes.ForTable(catalog, table.Colocation))
+            if (!TableChange.IsRelocated(table, Colocation.Arrange(table, catalog, homes, catalog.GetTable)))
                 continue;
             string action = table.Colocation is { } own ? $"SET (colocation = {own})" : "RESET (colocation)";
             yield return SqlParser.Parse($"ALTER TABLE IF EXISTS {Quote(table.Schema, table.Name)} {action}")[0];

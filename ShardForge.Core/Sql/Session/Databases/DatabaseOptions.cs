@@ -31,7 +31,9 @@ internal sealed class DatabaseOptions
     public string? this[string name] => _options.GetValueOrDefault(name)?.Value;
 
     /// <summary>Whether the database is to be colocated or spread, or null if that is left out or DEFAULT.</summary>
-    public bool? Colocation => FindFlag("colocation");
+    public bool? Colocation => IsByParent ? false : FindFlag("colocation");
+
+    private bool IsByParent => string.Equals(this["colocation"], "by_parent", StringComparison.OrdinalIgnoreCase);
 
     /// <summary>Checks the options about text and storage. All databases are alike in these, so other values are refused.</summary>
     public void CheckFixed(SessionNotices notices)
@@ -63,6 +65,7 @@ internal sealed class DatabaseOptions
 
     public DatabaseEntry ApplyTo(DatabaseEntry database) => database with
     {
+        IsByParent = _options.ContainsKey("colocation") ? IsByParent : database.IsByParent,
         IsTemplate = FindFlag("is_template") ?? database.IsTemplate,
         AllowsConnections = FindFlag("allow_connections") ?? database.AllowsConnections,
         ConnectionLimit = this["connection_limit"] is not { } text ? database.ConnectionLimit
@@ -76,6 +79,9 @@ internal sealed class DatabaseOptions
         null => null,
         "TRUE" or "ON" or "1" => true,
         "FALSE" or "OFF" or "0" => false,
-        _ => throw new SqlException(SqlState.SyntaxError, $"{name} requires a Boolean value"),
+        _ => throw new SqlException(SqlState.SyntaxError, $"{name} requires a Boolean value")
+        {
+            Hint = name == "colocation" ? "The values are true, false and by_parent." : null,
+        },
     };
 }

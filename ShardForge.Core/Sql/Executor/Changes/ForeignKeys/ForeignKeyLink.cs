@@ -1,5 +1,6 @@
 using System.Buffers;
 using System.Collections.Concurrent;
+using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
@@ -21,6 +22,7 @@ internal sealed class ForeignKeyLink
     private const int PlansMax = 4_096;
 
     private readonly TableIndex _target;
+    private readonly int _standing;
     private readonly int[] _ordinals;
     private readonly int[] _targetOrdinals;
     private readonly SqlCast?[] _casts;
@@ -46,6 +48,7 @@ internal sealed class ForeignKeyLink
         _targetDenial = new(() => Authorization.FindKeyDenial(catalog, Referenced, Key.ReferencedColumns.IdsIn(Target, Referenced)));
         bool haveSameKeys = Array.TrueForAll(_casts, static cast => cast is null);
         ChildIndex = haveSameKeys ? FindIndex(Table, Key.Columns) : null;
+        _standing = IsToSharedRow() ? (Target.Epoch?.GetHashCode() ?? 0) | 1 : 0;
         ChecksChildren = catalog.FindRules(Table.Id)?.DisabledConstraints.Contains(Key.Oid) != true;
         ChecksParents = catalog.FindRules(Target.Id)?.DisabledConstraints.Contains(Key.Oid) != true;
     }
@@ -83,6 +86,15 @@ internal sealed class ForeignKeyLink
     private Table Referenced => Key.ReferencedTable == Target.Id ? Target : Catalog.GetTable(Key.ReferencedTable);
 
     private string[] ColumnNames => Array.ConvertAll(_ordinals, ordinal => Identifiers.Quote(Table.Columns[ordinal].Name));
+
+    // The lock on the row's own parent or tenant travels with the lock on the row. Any other is in a shard that is not asked otherwise.
+    private bool IsToSharedRow() => Table.IsByParent && IsToPrimaryKey && Target.Parent == 0
+        && !(Table.FindParentIndex() ?? Table.PrimaryKey).GetPlacingColumns().All(Key.Columns.Contains);
+
+    /// <summary>Returns the lock that a child takes on its parent's row.</summary>
+    /// <remarks>Without a foreign key, a row is deleted without a lock. So a standing lock (R292) ends with the epoch.</remarks>
+    public RowLockItem LockOf(byte[] parentKey) =>
+        new(parentKey, new RowLockLevel(RowLockMode.KeyShare), RowLockKeep.IfPresent) { Standing = _standing };
 
     private static SqlCast? FindCast(SqlType type, SqlType target) => KeyTypes.HaveSameKeys(type, target) ? null
         : CastTable.TryFind(type, target, CastContext.Implicit, out SqlCast? cast) ? cast

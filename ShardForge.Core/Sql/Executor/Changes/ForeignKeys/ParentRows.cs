@@ -64,7 +64,7 @@ internal static class ParentRows
     public static bool TryListLock(LocksAhead locks, ForeignKeyLink link, SqlValue[] row, EvaluationContext context) =>
         link.ToTarget(row, context) is not { } target
         || (link.IsToPrimaryKey && locks.TryAdd(new TableLock(link.Target.Id, TableLockMode.RowShare))
-            && locks.TryAdd(link.Target, new RowLockItem(link.EntryKeyOf(target), s_keyShare, RowLockKeep.IfPresent)));
+            && locks.TryAdd(link.Target, link.LockOf(link.EntryKeyOf(target))));
 
     /// <summary>Checks and locks the parents of the child rows.</summary>
     /// <exception cref="SqlException">23503: a row references a parent that does not exist.</exception>
@@ -154,8 +154,7 @@ internal static class ParentRows
 
     private static async ValueTask<List<Parent>> LockNewestAsync(ForeignKeyLink link, Parent[] parents, StatementRun run)
     {
-        KeyToLock[] keys = Array.ConvertAll(parents,
-            parent => new KeyToLock(link.Target, new(parent.Key, s_keyShare, RowLockKeep.IfPresent)));
+        KeyToLock[] keys = Array.ConvertAll(parents, parent => new KeyToLock(link.Target, link.LockOf(parent.Key)));
         RowLockResult[] results = await run.Transaction.Rows
             .LockAsync(keys, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false);
         List<Parent> missing = [];
