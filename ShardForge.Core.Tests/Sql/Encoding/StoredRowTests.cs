@@ -82,7 +82,7 @@ public sealed class StoredRowTests
             SqlValue.From(3), SqlValue.Null, SqlValue.From(new string('a', Limit)), SqlValue.From(new string('b', Limit + 1)),
             SqlValue.From(new byte[Limit + 2]), SqlValue.From(new byte[Limit]),
         ];
-        MovedValues moved = new(new(KeyBytesMax: 10, MovesVectors: false));
+        MovedValues moved = new(new(KeyBytesMax: 10));
         Assert.That(moved.For(new byte[11]), Is.Null);
 
         byte[] row = RowEncoding.Encode(1, [0, 1, 2, 3, 4, 5], types, values, moved.For(new byte[10]));
