@@ -59,9 +59,10 @@ public sealed class ArchiveBacklogTests
         TaskCompletionSource held = new(TaskCreationOptions.RunContinuationsAsynchronously);
         store.Listing = () => Interlocked.Decrement(ref listings) < 0 ? held.Task : Task.CompletedTask;
         ScheduledArchive archive = new(db.Node.Client, static () => DateTimeOffset.UnixEpoch, NullLogger.Instance);
-        await archive.UpdateAsync(new NamedStore(store, null), new("main", "c", DateTimeOffset.UnixEpoch), WrittenChain.Ours, default);
+        await archive.UpdateAsync(
+            new NamedStore(store, null), new("main", "c", DateTimeOffset.UnixEpoch), WrittenChain.Ours, obstacle: null, default);
         await TestData.UntilAsync(() => Volatile.Read(ref listings) < 0, SqlCalls.Limit, "the sender's request");
-        Task ending = isForGood ? archive.EndAsync(flushes: false) : archive.UpdateAsync(null, null, "", default);
+        Task ending = isForGood ? archive.EndAsync(flushes: false) : archive.UpdateAsync(null, null, "", obstacle: null, default);
         await Task.Delay(100);
         bool isEarly = ending.IsCompleted;
         held.SetResult();

@@ -176,12 +176,12 @@ public sealed class BackupBookkeepingTests
             foreach (string chain in new[] { "c", "d" })
             {
                 ScheduleRecord record = new("main", chain, Hour(0).Time);
-                await archive.UpdateAsync(store, record, Ours, default);
+                await archive.UpdateAsync(store, record, Ours, obstacle: null, default);
                 await HoldsAsync(db, $"archive/{chain} History");
                 Assert.That(archive.FindProblem(record), Is.Null, "an archive that waits for the first backup has not stopped");
             }
 
-            await archive.UpdateAsync(null, null, "", default);
+            await archive.UpdateAsync(null, null, "", obstacle: null, default);
             await HoldsAsync(db);
         }
         finally

@@ -66,9 +66,9 @@ public sealed class ScheduledBackupTests
         TaskCompletionSource isWriting = new(TaskCreationOptions.RunContinuationsAsynchronously), mayWrite = new();
         MemoryStore store = new()
         {
-            Writing = async (_, bytes) =>
+            Writing = async (name, bytes) =>
             {
-                if (!isWriting.TrySetResult())
+                if (name.Contains("/claims/", StringComparison.Ordinal) || !isWriting.TrySetResult())
                     return bytes;
                 await mayWrite.Task;
                 throw new IOException("The node is dead.");

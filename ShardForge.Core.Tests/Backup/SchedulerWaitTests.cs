@@ -81,11 +81,11 @@ public sealed class SchedulerWaitTests
         await SchedulerOf(s_daily).BackUpNowAsync(s_daily, isFull: true, default);
         ScheduledArchive archive = new(_db.Node.Client, static () => DateTimeOffset.UtcNow, NullLogger.Instance);
         ScheduleRecord record = await ScheduleRecord.ReadAsync(_db.Node.Client, s_daily, default);
-        await archive.UpdateAsync(new(_store, null), record, WrittenChain.Ours, default);
+        await archive.UpdateAsync(new(_store, null), record, WrittenChain.Ours, obstacle: null, default);
         await UntilArchivingAsync();
         await _db.PutAsync("a", "1");
         HoldWrites();
-        Task turnedOff = archive.UpdateAsync(null, null, "", default);
+        Task turnedOff = archive.UpdateAsync(null, null, "", obstacle: null, default);
         await Task.WhenAny(_reached.Task, turnedOff).WaitAsync(SqlCalls.Limit);
         bool isWriting = _reached.Task.IsCompleted;
         await Task.Delay(300);

@@ -16,7 +16,7 @@ internal static class ScheduledBackups
         BackupOverview overview = new()
         {
             Store = schedule.Store,
-            Chain = schedule.Chain,
+            Chain = record?.Fork ?? schedule.Chain,
             Interval = schedule.Interval,
             Retention = schedule.Retention,
             IsArchiving = schedule.IsArchiving,
@@ -29,7 +29,7 @@ internal static class ScheduledBackups
             return overview;
         try
         {
-            ChainState chain = await ChainState.ReadAsync(new BackupCatalog(store.Objects), schedule.Chain, cancellationToken)
+            ChainState chain = await ChainState.ReadAsync(new BackupCatalog(store.Objects), overview.Chain, cancellationToken)
                 .ConfigureAwait(false);
 
             // A folder that is missing, as on a volume that is not mounted, is listed as empty. Pruning always keeps the newest backup.
@@ -66,11 +66,13 @@ internal static class ScheduledBackups
                 : throw new InvalidOperationException($"{why} Nothing was done.");
         }
 
-        string place = $"the chain '{schedule.Chain}' in the store '{schedule.Store}'";
         if (dryRun)
-            return new AdminAction { Text = $"A{(isFull ? " full" : "")} backup would be added to {place}." };
+            return new AdminAction { Text = $"A{(isFull ? " full" : "")} backup would be added to {PlaceOf(schedule.Chain)}." };
         BackupInfo made = await scheduler.BackUpNowAsync(schedule, isFull, cancellationToken).ConfigureAwait(false);
-        return new AdminAction { IsDone = true, Text = $"The backup {made.Name}, with {made.Keys:N0} keys, was added to {place}." };
+        string text = $"The backup {made.Name}, with {made.Keys:N0} keys, was added to {PlaceOf(made.Chain)}.";
+        return new AdminAction { IsDone = true, Text = text };
+
+        string PlaceOf(string chain) => $"the chain '{chain}' in the store '{schedule.Store}'";
     }
 
     // The store is still listed while the cluster is unavailable, because that is when a restore is being considered.

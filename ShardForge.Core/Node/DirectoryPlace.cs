@@ -15,7 +15,7 @@ namespace ShardForge.Node;
 /// a volume snapshot on another machine      the machine's name, which a container does not count: each deployment gives it a new one
 /// </code>
 /// For deletions in cold storage, any other place counts as a copy. Backups must not stop without need, so they go on after a move that
-/// has visibly left no original behind.
+/// has visibly left no original behind, and on a machine with another name. There the store tells a copy (<c>ChainClaims</c>).
 /// </remarks>
 internal static partial class DirectoryPlace
 {
@@ -43,7 +43,8 @@ internal static partial class DirectoryPlace
         // Containers of one name, such as the pods of two namespaces, do not see each other's files. Only the inode tells there.
         if (IsInContainer && identity != Examine(path).Identity)
             return false;
-        return AreSame(PhysicalFileSystem.Instance, former, path) ? IsInContainer || machine == Environment.MachineName
+        return AreSame(PhysicalFileSystem.Instance, former, path)
+            ? identity == Examine(path).Identity || machine == Environment.MachineName
             : machine == Environment.MachineName && IsGone(former);
     }
 

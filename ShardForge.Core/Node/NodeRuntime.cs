@@ -696,6 +696,7 @@ internal sealed class NodeRuntime
         using CancellationTokenSource limit = new(s_drainLimit);
         await Transactions.Background.DrainAsync(limit.Token).ConfigureAwait(false);
         await _core.EndStepAsync("archive", () => new ValueTask(Scheduler.FlushArchiveAsync())).ConfigureAwait(false);
+        await _core.EndStepAsync("backup chain", () => new ValueTask(Scheduler.ReleaseChainAsync())).ConfigureAwait(false);
         using CancellationTokenSource leaseLimit = new(s_drainLimit);
         await Sql.Leases.GiveUpAsync(leaseLimit.Token).ConfigureAwait(false);
         await TransferLeadershipAsync().ConfigureAwait(false);

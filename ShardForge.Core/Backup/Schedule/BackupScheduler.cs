@@ -21,16 +21,19 @@ internal sealed partial class BackupScheduler(
     StoreClient client, string nodeId, IReadOnlyDictionary<string, NamedStore> stores, Func<BackupSchedule> schedule,
     Func<BackupSource> source, Func<DateTimeOffset> clusterTime, ILogger logger)
 {
+    private const int ForkStemMax = 90;
     private const string LeaseName = "backup-schedule";
     private const string CopyRemedy = "If this cluster is a copy of another one, set backup.store to none, or choose another backup.chain. "
         + "Otherwise run `shardforge backup now --full`.";
 
     private static readonly TimeSpan s_round = TimeSpan.FromSeconds(5), s_retryPause = TimeSpan.FromMinutes(1);
+    private static readonly TimeSpan s_releaseLimit = TimeSpan.FromSeconds(2);
 
     // Pruning reads the newest full backup, and deletes only what it has unlisted a day before.
     private static readonly TimeSpan s_prunePause = TimeSpan.FromDays(1);
 
     private readonly ScheduledArchive _archive = new(client, clusterTime, logger);
+    private readonly ChainClaims _claims = new(client, () => source().Cluster);
     private readonly ShardChanges _changes = new(client.Context, ScheduleRecord.Key);
     private TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile ScheduleRecord? _record;
@@ -73,7 +76,10 @@ internal sealed partial class BackupScheduler(
         {
             pause = s_round;
             BackupSchedule current = schedule();
-            if (!_changes.IsSettled(out ShardPosition? position) || MayHaveWork(current))
+            if (_record?.IsOf(current) != true)
+                _claims.Forget();
+            if (!_changes.IsSettled(out ShardPosition? position) || MayHaveWork(current)
+                || await MayBeChallengedAsync(current, stopping).ConfigureAwait(false))
             {
                 _changes.Settle(null);
                 ScheduleRecord? record = current.Store is null ? null : await ReadAsync(current, stopping).ConfigureAwait(false);
@@ -82,11 +88,13 @@ internal sealed partial class BackupScheduler(
                 NamedStore? store = FindStore(current);
                 if (store is not null && !await TryClaimAsync(current, record!, takesOver: false, stopping).ConfigureAwait(false))
                     store = null;
-                bool archives = store is not null && current.IsArchiving;
-                await _archive.UpdateAsync(store, archives ? record : null, archives ? source().Cluster : "", stopping)
+                (ScheduleRecord? owned, Exception? obstacle) =
+                    store is null ? default : await LookAsync(current, record!, store, stopping).ConfigureAwait(false);
+                bool archives = owned is not null && current.IsArchiving;
+                await _archive.UpdateAsync(store, archives ? owned : null, archives ? source().Cluster : "", obstacle, stopping)
                     .ConfigureAwait(false);
                 if (store is not null && backup.IsCompleted && !IsPausing(current))
-                    backup = BackUpIfDueAsync(current, record!, store, position, stopping);
+                    backup = BackUpIfDueAsync(current, owned ?? record!, store, position, stopping);
             }
 
             pause = current.Interval < pause ? current.Interval : pause;
@@ -95,6 +103,17 @@ internal sealed partial class BackupScheduler(
 
     /// <summary>Archives the pending changes before a graceful stop.</summary>
     public Task FlushArchiveAsync() => _archive.EndAsync(flushes: true);
+
+    /// <summary>Writes the last claim before a graceful stop. Without it, the next start only has to wait for an objection.</summary>
+    public async Task ReleaseChainAsync()
+    {
+        BackupSchedule current = schedule();
+        if (_record is not { } record || !record.IsOf(current) || FindStore(current) is not { } store)
+            return;
+        await ThreadPoolYield.OffLoop();
+        using CancellationTokenSource limit = new(s_releaseLimit);
+        await _claims.ReleaseAsync(store.Objects, record, limit.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
 
     public NamedStore? FindStore(BackupSchedule current) => current.Store is { } name ? stores.GetValueOrDefault(name) : null;
 
@@ -148,6 +167,14 @@ internal sealed partial class BackupScheduler(
             return problems;
         if (_wasBarred && record.Displaced is not null)
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.BackupOverdue, nodeId, DescribeCopy(current), CopyRemedy));
+        if (record.Fork is { } fork)
+        {
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.BackupOverdue, node: null,
+                $"Another copy of this cluster has used the chain '{current.Chain}' in '{current.Store}', so backups go to '{fork}'.",
+                $"If this cluster is the copy, set backup.store to none, or backup.chain to {fork}. Otherwise stop the other one, if it "
+                + "runs, and run `shardforge backup now --full`."));
+        }
+
         if (current.IsOverdue(record, clusterTime()))
         {
             string last = record.LastBackup is { } at ? $"the last one is from {at:u}" : "there has been none";
@@ -195,6 +222,61 @@ internal sealed partial class BackupScheduler(
         return !isBarred;
 
         ScheduleRecord Review(ScheduleRecord before) => ScheduleClaim.Review(before, Directory, takesOver);
+    }
+
+    // An error of the store is met again, and reported, by the round.
+    private async Task<bool> MayBeChallengedAsync(BackupSchedule current, CancellationToken stopping)
+    {
+        if (_record is not { } record || FindStore(current) is not { } store)
+            return false;
+        await ThreadPoolYield.OffLoop();
+        Task<bool> look = _claims.IsUnchallengedAsync(store.Objects, record, stopping);
+        await ((Task)look).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        return !look.IsCompletedSuccessfully || !await look.ConfigureAwait(false);
+    }
+
+    // A store that fails must not end the round, or no failed backup would be recorded.
+    private async Task<(ScheduleRecord? Owned, Exception? Obstacle)> LookAsync(
+        BackupSchedule current, ScheduleRecord record, NamedStore store, CancellationToken stopping)
+    {
+        try
+        {
+            return (await ClaimAsync(current, record, store, ClaimReason.Look, stopping).ConfigureAwait(false), null);
+        }
+        catch (Exception error) when (!stopping.IsCancellationRequested)
+        {
+            return (record, error);
+        }
+    }
+
+    /// <summary>Claims the chain, or begins a fork if a copy of the cluster has it.</summary>
+    /// <returns>The record whose target the cluster owns. It is null while a look has to wait, or if the settings have changed.</returns>
+    private async Task<ScheduleRecord?> ClaimAsync(
+        BackupSchedule current, ScheduleRecord record, NamedStore store, ClaimReason reason, CancellationToken token)
+    {
+        if (reason == ClaimReason.TakeOver && record.Fork is not null
+            && await _claims.ClaimAsync(store.Objects, record with { Fork = null }, reason, token).ConfigureAwait(false)
+                == ChainStanding.Owner)
+        {
+            return await MoveAsync(record.Target, fork: null).ConfigureAwait(false);
+        }
+
+        ChainStanding standing = await _claims.ClaimAsync(store.Objects, record, reason, token).ConfigureAwait(false);
+        if (standing != ChainStanding.Lost)
+            return standing == ChainStanding.Owner ? record : null;
+        string name = $"{current.Chain[..Math.Min(current.Chain.Length, ForkStemMax)]}-{Guid.NewGuid().ToString("N")[..8]}";
+        if (await MoveAsync(record.Target, name).ConfigureAwait(false) is not { } moved)
+            return null;
+        if (moved.Fork == name)
+            LogForked(logger, record.Target, current.Store!, name);
+        return await ClaimAsync(current, moved, store, reason, token).ConfigureAwait(false);
+
+        async Task<ScheduleRecord?> MoveAsync(string from, string? fork)
+        {
+            await RecordAsync(current, before => before.Target != from ? before
+                : before with { Fork = fork, LastBackup = null, LastFull = null, CancelledAt = null }, token).ConfigureAwait(false);
+            return _record is { } changed && changed.IsOf(current) ? changed : null;
+        }
     }
 
     private bool IsPausing(BackupSchedule current) => _failure is { } failure && failure.Schedule == current
@@ -245,9 +327,12 @@ internal sealed partial class BackupScheduler(
         BackupInfo made;
         try
         {
+            ClaimReason reason = isFull ? ClaimReason.TakeOver : ClaimReason.Backup;
+            record = await ClaimAsync(current, record, store, reason, limit.Token).ConfigureAwait(false)
+                ?? throw new InvalidOperationException("The setting backup.store or backup.chain has changed. No backup was written.");
             BackupOptions options = new()
             {
-                Chain = current.Chain,
+                Chain = record.Target,
                 Encryption = store.Encryption,
                 Unencrypted = store.Unencrypted,
                 Full = isFull || current.NeedsFull(record, clusterTime()),
@@ -288,17 +373,21 @@ internal sealed partial class BackupScheduler(
         }, stopping).ConfigureAwait(false);
         Wake();
         if (current.Retention is { } retention && (made.IsFull || !(at - record.LastPruned < s_prunePause)))
-            await PruneAsync(current, store, retention, at, limit.Token).ConfigureAwait(false);
+            await PruneAsync(current, record, store, retention, at, limit.Token).ConfigureAwait(false);
         return made;
     }
 
-    private async Task PruneAsync(
-        BackupSchedule current, NamedStore store, TimeSpan retention, DateTimeOffset at, CancellationToken cancellationToken)
+    private async Task PruneAsync(BackupSchedule current, ScheduleRecord record, NamedStore store, TimeSpan retention, DateTimeOffset at,
+        CancellationToken cancellationToken)
     {
         try
         {
+            // The chain may have been lost during the backup.
+            if (await _claims.ClaimAsync(store.Objects, record, ClaimReason.Look, cancellationToken).ConfigureAwait(false)
+                != ChainStanding.Owner)
+                return;
             BackupRetention policy = new() { KeepFor = retention, Encryption = store.Encryption };
-            await Backups.PruneAsync(store.Objects, current.Chain, policy, cancellationToken).ConfigureAwait(false);
+            await Backups.PruneAsync(store.Objects, record.Target, policy, cancellationToken).ConfigureAwait(false);
             await RecordAsync(current, before => before with { LastPruned = at }, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception error) when (!cancellationToken.IsCancellationRequested)
@@ -324,4 +413,8 @@ internal sealed partial class BackupScheduler(
     [LoggerMessage(EventId = 9013, Level = LogLevel.Warning,
         Message = "A data directory has been copied or moved, so this node makes no backups to store {Store}. {Remedy}")]
     private static partial void LogBarred(ILogger logger, string store, string remedy);
+
+    [LoggerMessage(EventId = 9014, Level = LogLevel.Warning,
+        Message = "Another copy of this cluster has used chain {Chain} in store {Store}, so backups go to chain {Fork}")]
+    private static partial void LogForked(ILogger logger, string chain, string store, string fork);
 }

@@ -30,6 +30,13 @@ internal sealed record ScheduleRecord(string Store, string Chain, DateTimeOffset
     /// <summary>When a backup was last cancelled, or null if one has been completed since.</summary>
     public DateTimeOffset? CancelledAt { get; init; }
 
+    /// <summary>The chain that is written instead, because a copy of the cluster owns <see cref="Chain"/> (R268), or null.</summary>
+    public string? Fork { get; init; }
+
+    /// <summary>The chain that the schedule writes to.</summary>
+    [JsonIgnore]
+    public string Target => Fork ?? Chain;
+
     /// <summary>Where each data directory was when it last served this schedule, by its instance id (R268). 0.6 drops it.</summary>
     public IReadOnlyDictionary<string, string>? Places { get; init; }
 
@@ -64,4 +71,6 @@ internal sealed record ScheduleRecord(string Store, string Chain, DateTimeOffset
 }
 
 [JsonSerializable(typeof(ScheduleRecord))]
+[JsonSerializable(typeof(ChainClaim))]
+[JsonSerializable(typeof(Dictionary<string, ChainHolding>))]
 internal sealed partial class ScheduleJson : JsonSerializerContext;

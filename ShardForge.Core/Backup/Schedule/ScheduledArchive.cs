@@ -25,11 +25,13 @@ internal sealed class ScheduledArchive(StoreClient client, Func<DateTimeOffset> 
     private sealed record Running(ArchiveSender Sender, ScheduleRecord Record, DateTimeOffset Since);
 
     /// <summary>Starts, stops or restarts the sender. The store and the record are null if this node is not to archive.</summary>
-    public async Task UpdateAsync(NamedStore? store, ScheduleRecord? record, string cluster, CancellationToken cancellationToken)
+    /// <remarks>With an <paramref name="obstacle"/>, which has kept the chain from being claimed, no sender starts.</remarks>
+    public async Task UpdateAsync(
+        NamedStore? store, ScheduleRecord? record, string cluster, Exception? obstacle, CancellationToken cancellationToken)
     {
         if (_running is { } running)
         {
-            bool isWanted = record?.Store == running.Record.Store && record.Chain == running.Record.Chain;
+            bool isWanted = record?.Store == running.Record.Store && record.Target == running.Record.Target;
 
             // A new backup may have closed a gap, which the sender itself would notice only at its next segment.
             bool mayBeRepaired = running.Sender.LastingProblem is not null && record?.LastBackup != running.Record.LastBackup;
@@ -38,7 +40,7 @@ internal sealed class ScheduledArchive(StoreClient client, Func<DateTimeOffset> 
             _running = null;
             await running.Sender.StopAsync(s_flushLimit).ConfigureAwait(false);
             if (!isWanted)
-                await new HistoryHolds(client).DropAsync($"archive/{running.Record.Chain}", cancellationToken).ConfigureAwait(false);
+                await new HistoryHolds(client).DropAsync($"archive/{running.Record.Target}", cancellationToken).ConfigureAwait(false);
         }
 
         if (store is null || record is null || _isEnded)
@@ -47,9 +49,15 @@ internal sealed class ScheduledArchive(StoreClient client, Func<DateTimeOffset> 
             return;
         }
 
+        if (obstacle is not null)
+        {
+            _starts.Note(obstacle);
+            return;
+        }
+
         try
         {
-            ArchiveOptions options = new() { Chain = record.Chain, Encryption = store.Encryption };
+            ArchiveOptions options = new() { Chain = record.Target, Encryption = store.Encryption };
             ArchiveSender sender = await ArchiveSender.StartAsync(client, store.Objects, options, cluster, logger, cancellationToken)
                 .ConfigureAwait(false);
             _running = new Running(sender, record, clusterTime());
