@@ -29,6 +29,9 @@ public sealed class RestoredRuleTests
         union all select pg_get_statisticsobjdef(oid) from pg_statistic_ext order by 1
         """;
 
+    private const string Watching = "create function watch() returns trigger language plpgsql as $$ begin perform ";
+    private const string Watch = "; create trigger watch before delete on t for each row execute function watch()";
+
     private static readonly RestoreOptions s_table = new() { Chain = "c", Tables = ["t"] };
 
     [Test]
@@ -56,6 +59,9 @@ public sealed class RestoredRuleTests
     [TestCase("create table c (id int references t)", "alter table t rename to wrong", "c_id_fkey")]
     [TestCase("create view v as select id from t", "alter table t rename to wrong", "view v")]
     [TestCase("create publication news for table t", "drop table t", "publication news")]
+    [TestCase("create function seen(t) returns bool return true; " + Watching + "seen(old); return old; end $$" + Watch,
+        "drop table t cascade", "calls seen")]
+    [TestCase("create table marks (); " + Watching + "from marks; return old; end $$" + Watch, "drop table t, marks", "uses marks")]
     public async Task A_restore_that_would_leave_something_out_needs_consent(string before, string after, string named)
     {
         MemoryStore store = new();

@@ -5,6 +5,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.TextSearch;
 
@@ -70,6 +71,8 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
             _differences.AddRange(FindLostUsers(table));
         }
 
+        foreach (Routine routine in needs.Objects.OfType<Routine>().Where(static each => each.BodyKind == RoutineBodyKind.Text))
+            _differences.AddRange(FindMissingNames(routine));
         AddPrivilegesAndComments();
         _change.Finish();
     }
@@ -305,6 +308,32 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         {
             if (target.Defined.All.OfType<Publication>().Any(there => there.Name == publication.Name && !there.IsOfAllTables))
                 yield return $"The publication {publication.Name} does not have the restored {table.Name} until it is added again.";
+        }
+    }
+
+    // Such a body is bound only when it runs. A function on a table's row type is not imported with it, and neither is another relation.
+    private IEnumerable<string> FindMissingNames(Routine routine)
+    {
+        if (FindInTarget(routine) is Routine there && there.Body != routine.Body)
+            yield break;
+        List<Token> tokens = Lexer.Read(routine.Body, null, out _);
+        for (int at = 1; at < tokens.Count - 1; at++)
+        {
+            if (tokens[at].Kind == TokenKind.String)
+                continue;
+            string name = tokens[at].Text;
+            Token before = at > 2 && tokens[at - 1].Is(".") ? tokens[at - 3] : tokens[at - 1];
+            if (tokens[at + 1].Is("(") && source.Defined.OverloadsOf(name) is { } called && target.Defined.OverloadsOf(name) is null
+                && !called.Any(each => IsAdded(each.Id)))
+            {
+                yield return $"The function {routine.Name} calls {name}, which is not restored with it.";
+            }
+            else if (before.Text is "from" or "join" or "update" or "into" && !tokens[at + 1].Is(".")
+                && source.Schemas.Any(schema => source.IsTaken(schema, name))
+                && !_schemas.Any(schema => target.IsTaken(schema, name) || _names.Contains((schema, name))))
+            {
+                yield return $"The function {routine.Name} uses {name}, which the cluster does not have.";
+            }
         }
     }
 
