@@ -101,10 +101,10 @@ internal sealed record Plan
         bool isAimed = !isGentle && !isOperated && !dice.OneIn(3);
         return new()
         {
-            StorageNodes = hasTenants ? 5 : nodes,
+            StorageNodes = hasTenants ? dice.Pick(5, 5, 6, 7, 9) : nodes,
             ClientNodes = dice.Pick(0, 0, 0, 1, 1, 2),
             UsesList = dice.OneIn(2),
-            Shards = hasTenants ? 4 : dice.Pick(1, 2, 2, 3, 3, 4),
+            Shards = hasTenants ? dice.Pick(4, 4, 7, 12, 16) : dice.Pick(1, 2, 2, 3, 3, 4),
             ReplicationFactor = nodes == 5 && !hasTenants && dice.OneIn(2) ? 5 : null,
             Colocates = dice.OneIn(2),
             MixesEngines = dice.OneIn(6),
@@ -139,6 +139,7 @@ internal sealed record Plan
                 .. Some(Lane.Lasting, !isGentle && dice.OneIn(3) ? 1 : 0, turn),
                 .. Some(Lane.Decay, dice.OneIn(3) ? 1 : 0, turn),
                 .. setups.Where(each => !isGentle || each.Setup == Setup.Upgrade).Select(static each => each.Fault),
+                .. hasTenants && !isGentle && dice.OneIn(2) ? ["lost-for-good"] : Array.Empty<string>(),
             ],
         };
 

@@ -176,6 +176,15 @@ internal sealed class Run(World world, Dice dice)
             await decay.StrikeAsync(nemesis);
         await Leftovers.CheckAsync(world, dice);
         LooseWork.CheckErrors();
+        if (world.Plan.FaultsOf(Lane.Final) is [var last, ..])
+        {
+            // The checks have ended the histories of the other workloads.
+            world.KeepsSessionsLocal = true;
+            StartApplication(node => StartClients(node, _workloads.OfType<HomeWorkload>()));
+            await last.StrikeAsync(nemesis);
+            Scheduler.End();
+        }
+
         if (dice.OneIn(4) && new BrokenTables(dice.Split()) is var broken)
             await OnNodeAsync(world.Members[0], "corrupts its tables, and checks them", (db, _) => broken.CheckAsync(db));
         await Leftovers.StopAsync(dice.Pick(world.Serving), dice);
@@ -185,14 +194,19 @@ internal sealed class Run(World world, Dice dice)
     /// <summary>Runs the clients during some work, and then waits until the cluster is healthy and their calls have ended.</summary>
     private async Task UnderLoadAsync(Func<Task> work)
     {
-        world.Application = StartClients;
-        foreach (Machine machine in world.Serving)
-            machine.Node!.StartApplication();
+        StartApplication(node => StartClients(node, _workloads));
         Report.Watch(CheckSoFarAsync());
         await work();
         StopClients();
         await world.UntilHealthyAsync();
         await UntilCallsEndAsync(world.Machines);
+    }
+
+    private void StartApplication(Action<NodeProcess> application)
+    {
+        world.Application = application;
+        foreach (Machine machine in world.Serving)
+            machine.Node?.StartApplication();
     }
 
     private async Task RequireServiceAsync(Machine[] machines)
@@ -238,10 +252,10 @@ internal sealed class Run(World world, Dice dice)
         }
     }
 
-    private void StartClients(NodeProcess node)
+    private void StartClients(NodeProcess node, IEnumerable<Workload> workloads)
     {
         _clients.RemoveAll(static client => client.Node.Process.IsDead);
-        foreach (Func<Client, Task> role in _workloads.SelectMany(static workload => workload.Roles))
+        foreach (Func<Client, Task> role in workloads.SelectMany(static workload => workload.Roles))
         {
             _clients.Add(new(world, node, role.Method.Name.Replace("Async", "", StringComparison.Ordinal), dice.Split()));
             int oneIn = _rarities.GetValueOrDefault(role.Method, dice.Pick(1, 1, 1, 2, 5));

@@ -21,6 +21,6 @@ internal enum Setup
     /// <summary>The nodes encrypt their files, some only after a restart, and most restarts rotate the host's key.</summary>
     Encrypted = 16,
 
-    /// <summary>Five nodes have databases in several homes, and two of the nodes are lost in the end.</summary>
+    /// <summary>Five to nine nodes have databases in several homes, and some shards lose their majority in the end.</summary>
     Tenants = 32,
 }

@@ -28,6 +28,7 @@ internal static class KnownBugs
         ["R04EndlessLease"] = [nameof(IgnoreClock)],
         ["R47NoEpoch"] = [nameof(WriteNoEpoch)],
         ["R47FenceOutsideHome"] = [nameof(FenceInAnyShard), nameof(ValidateOneCopy)],
+        ["R47FenceInOneRound"] = [nameof(FenceInAnyShard)],
         ["R101LeaseAtCommit"] = [nameof(IgnoreEndedLease)],
         ["R115LateWrites"] = [nameof(ForgetAbandonedWrite)],
         ["UnconfirmedLeader"] = [nameof(TrustAnyRound)],

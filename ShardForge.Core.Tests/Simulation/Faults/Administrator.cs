@@ -15,8 +15,9 @@ internal static class Administrator
             : db.Admin.MoveLeaderAsync(shard.ShardId, dice.Pick(shard.Replicas).NodeId);
     });
 
-    public static Task SplitAsync(Nemesis nemesis) => CommandAsync(nemesis, "splits a shard", static (db, dice) =>
-        db.GetStatus().Shards is not { Count: < ShardsMax } shards ? Task.CompletedTask : dice.Below(6) switch
+    public static Task SplitAsync(Nemesis nemesis) => CommandAsync(nemesis, "splits a shard", (db, dice) =>
+        db.GetStatus().Shards is var shards && shards.Count >= Math.Max(ShardsMax, nemesis.World.Plan.Shards + 3)
+            ? Task.CompletedTask : dice.Below(6) switch
         {
             0 => db.SplitShardAsync(dice.Letters(4)),
             1 => db.SplitShardAsync(dice.Below(shards.Count + 2), firstSlot: dice.Below(Slot.Count)),

@@ -20,6 +20,9 @@ internal enum Lane
 
     /// <summary>Silent changes of a node's data, which strike when the workloads have ended and are checked.</summary>
     Decay,
+
+    /// <summary>Faults that are never repaired, and so strike after all checks.</summary>
+    Final,
 }
 
 /// <summary>A kind of fault.</summary>
@@ -93,5 +96,6 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("lost-link", Lane.Lasting, 1, LastingFaults.LoseLinkAsync),
         new("diverge", Lane.Decay, 1, Decay.DivergeAsync),
         new("corrupt-small", Lane.Decay, 1, Decay.CorruptSmallFileAsync),
+        new("lost-for-good", Lane.Final, 0, LastingFaults.LoseShardsForGoodAsync),
     ];
 }

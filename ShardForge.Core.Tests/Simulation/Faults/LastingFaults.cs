@@ -17,36 +17,80 @@ internal static class LastingFaults
     /// <summary>Takes the majority of a shard away under load. The databases whose shards are whole must go on, with their DDL.</summary>
     public static async Task LoseShardAsync(Nemesis nemesis)
     {
-        World world = nemesis.World;
-        await nemesis.AimAsync();
-        if (await world.Members[0].CallAsync(static node => Task.FromResult(node.Db?.Node.ClusterState)) is not
-            { FeatureLevel: >= FeatureLevels.HomeEpochs } state)
+        if (await ChooseLostAsync(nemesis) is not { } lost)
             return;
-        Machine[][] pairs =
-            [.. world.Members.SelectMany((one, at) => world.Members.Skip(at + 1).Select(other => new[] { one, other })).Where(IsContained)];
-        if (pairs.Length == 0)
-            return;
-        Machine[] lost = nemesis.Dice.Pick(pairs);
-        using IDisposable fault = nemesis.Begin(Effects.Outage, $"The rest must serve while {lost[0].Name} and {lost[1].Name} are off");
-        using IDisposable first = lost[0].CutPower(), second = lost[1].CutPower();
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"The rest must serve while {NamesOf(lost)} are off");
+        IDisposable[] down = Array.ConvertAll(lost, static machine => machine.CutPower());
         await nemesis.LastAsync();
-        foreach (Machine machine in nemesis.Dice.Some(world.Serving.Except(lost), 2))
+        await UntilWholeAreServedAsync(nemesis, lost);
+        await nemesis.World.UntilReadyAsync(nemesis.World.Serving.Except(lost));
+        Array.ForEach(down, static machine => machine.Dispose());
+    }
+
+    /// <summary>Does the same for good. The operator may remove one of the lost nodes, and then restarts another.</summary>
+    public static async Task LoseShardsForGoodAsync(Nemesis nemesis)
+    {
+        (World world, Dice dice) = (nemesis.World, nemesis.Dice);
+        await world.UntilReadyAsync(world.Serving);
+        await nemesis.BrieflyAsync();
+        if (await ChooseLostAsync(nemesis) is not { } lost)
+            return;
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"{NamesOf(lost)} are lost for good");
+        Report.Count("majorities lost for good");
+        Array.ForEach(lost, static machine => machine.CutPower());
+        await nemesis.LastAsync();
+        await UntilWholeAreServedAsync(nemesis, lost);
+        Machine[] living = [.. world.Members.Except(lost)];
+        await world.UntilReadyAsync(world.Serving.Except(lost));
+        if (dice.OneIn(2))
+            await Administrator.CommandAsync(nemesis, living[0], $"removes {lost[0].Name}", (db, _) => db.RemoveNodeAsync(lost[0].Name));
+
+        // A node with a replica of a lost shard serves after its restart, but cannot become ready (R161).
+        Machine restarted = dice.Pick(living);
+        ClusterState state = (await ReadStateAsync(restarted))!;
+        bool canCatchUp = state.Shards.All(shard => HomeWorkload.IsWhole(state, shard.Group, IsUpWithout(lost))
+            || shard.Group.Replicas.All(replica => IsUpWithout([restarted])(replica.NodeId)));
+        await Operator.RestartAsync(nemesis, restarted, "beside the lost shard", static () => { });
+        await nemesis.LastAsync();
+        await UntilWholeAreServedAsync(nemesis, lost, restarted);
+        await world.UntilReadyAsync(world.Serving.Except(lost).Where(each => canCatchUp || each != restarted));
+    }
+
+    /// <summary>Chooses up to four nodes without which a shard has no majority, but the metadata group and the catalog have.</summary>
+    private static async Task<Machine[]?> ChooseLostAsync(Nemesis nemesis)
+    {
+        List<Machine> members = nemesis.World.Members;
+        await nemesis.AimAsync();
+        if (!nemesis.World.Plan.Workloads.Contains("homes")
+            || await ReadStateAsync(members[0]) is not { FeatureLevel: >= FeatureLevels.HomeEpochs } state
+            || state.Groups.Any(static each => each.Group.Change is not null))
+        {
+            return null;
+        }
+
+        return Enumerable.Range(0, 50).Select(_ => nemesis.Dice.Some(members, nemesis.Dice.Between(2, Math.Max(2, members.Count / 2))))
+            .FirstOrDefault(lost => HomeWorkload.IsWhole(state, state.MetadataGroup, IsUpWithout(lost))
+                && state.Shards.Where(shard => !HomeWorkload.IsWhole(state, shard.Group, IsUpWithout(lost))).ToArray() is [_, ..] stopped
+                && !stopped.Any(static shard => shard.Slots.Contains(Slot.OfCatalog)));
+    }
+
+    private static async Task UntilWholeAreServedAsync(Nemesis nemesis, Machine[] lost, params Machine[] first)
+    {
+        foreach (Machine machine in first.Concat(nemesis.Dice.Some(nemesis.World.Serving.Except(lost), 2)).Take(2))
         {
             await World.UntilAsync($"{machine.Name} serves the databases whose shards are whole", () => machine.CallAsync(
                 node => node.Db is { } db ? HomeWorkload.ServeAsync(db, IsUpWithout(lost), machine.Name)
                     : Task.FromResult<string?>("it is closed"),
                 World.RecoveryLimit, "it does not answer"));
         }
-
-        await world.UntilReadyAsync(world.Serving.Except(lost));
-
-        bool IsContained(Machine[] pair) => state.Groups.All(static each => each.Group.Change is null)
-            && HomeWorkload.IsWhole(state, state.MetadataGroup, IsUpWithout(pair))
-            && state.Shards.Where(shard => !HomeWorkload.IsWhole(state, shard.Group, IsUpWithout(pair))).ToArray() is [_, ..] stopped
-            && !stopped.Any(static shard => shard.Slots.Contains(Slot.OfCatalog));
-
-        static Func<string, bool> IsUpWithout(Machine[] pair) => node => !pair.Any(each => each.Name == node.Split('.')[0]);
     }
+
+    private static Task<ClusterState?> ReadStateAsync(Machine machine) =>
+        machine.CallAsync(static node => Task.FromResult(node.Db?.Node.ClusterState));
+
+    private static Func<string, bool> IsUpWithout(Machine[] lost) => node => !lost.Any(each => each.Name == node.Split('.')[0]);
+
+    private static string NamesOf(Machine[] machines) => string.Join(" and ", machines.Select(static each => each.Name));
 
     public static async Task LoseLinkAsync(Nemesis nemesis)
     {

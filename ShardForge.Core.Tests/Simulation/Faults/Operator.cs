@@ -49,7 +49,7 @@ internal static class Operator
 
     public static Task ScaleAsync(Nemesis nemesis) => nemesis.World switch
     {
-        { Members.Count: > MembersMin } world when world.Members.Count == MembersMax || nemesis.Dice.OneIn(2) => RemoveAsync(nemesis),
+        { Members.Count: > MembersMin } world when world.Members.Count >= MembersMax || nemesis.Dice.OneIn(2) => RemoveAsync(nemesis),
         { Machines.Count: < MachinesMax } => AddAsync(nemesis),
         _ => Task.CompletedTask,
     };

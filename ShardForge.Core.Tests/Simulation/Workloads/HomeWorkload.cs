@@ -13,18 +13,21 @@ internal sealed class HomeWorkload : Workload
 {
     private const CallKind BesideDdl = CallKind.Writes | CallKind.Sql | CallKind.MayConflict | CallKind.MayDeadlock;
 
+    private const string WriteWide = "insert into wide values (gen_random_uuid())";
+
     private static readonly string[] s_databases = ["home0", "home1", "home2"];
-    private static readonly string[] s_beside = ["select 1", "notify items", "insert into wide values (gen_random_uuid())"];
+    private static readonly string[] s_beside = ["select 1", "notify items", "select pg_current_xact_id()::text", WriteWide];
 
     private readonly Outcomes _items = new("item");
+    private int _raceCount;
 
-    public override IEnumerable<Func<Client, Task>> Roles => [WriteAsync, MigrateAsync];
+    public override IEnumerable<Func<Client, Task>> Roles => [WriteAsync, MigrateAsync, RaceAsync];
 
     /// <summary>Whether a group has a majority on some nodes, before and after the change that it may have in progress.</summary>
     public static bool IsWhole(ClusterState state, GroupInfo group, Func<string, bool> isUp) => group.Change is { } change
         ? PlacementPlanner.HasMajorityThroughout(state, group, change, isUp) : PlacementPlanner.HasMajority(state, group.Replicas, isUp);
 
-    /// <summary>Runs DDL, a table lock, a large write and a notification in each database whose shards have a majority.</summary>
+    /// <summary>Runs DDL, locks, a large write, a notification and a deadlock in each database whose shards are whole.</summary>
     /// <returns>The first error, or null.</returns>
     public static async Task<string?> ServeAsync(ShardForgeCluster db, Func<string, bool> isUp, string table)
     {
@@ -39,6 +42,13 @@ internal sealed class HomeWorkload : Workload
                 await sql.QueryAsync($"listen served; create table if not exists {table} (n int, note text)");
                 await sql.QueryAsync($"lock table {table}; insert into {table} select i, repeat('x', 200) from generate_series(1, 40) i");
                 await sql.QueryAsync($"create index on {table} (n); notify served");
+                await using (ISqlSession other = new AdoSession(await db.Sql.ForDatabase(database.Name).OpenConnectionAsync()))
+                {
+                    await sql.QueryAsync("begin; select pg_advisory_xact_lock(1)::text, count(*) from pg_locks");
+                    await other.QueryAsync($"begin; lock table {table}");
+                    await Task.WhenAll(WaitAsync(sql, $"lock table {table}"), WaitAsync(other, "select pg_advisory_xact_lock(1)::text"));
+                }
+
                 await sql.QueryAsync($"drop table {table}");
                 Report.Count("databases served beside a lost shard");
             }
@@ -48,6 +58,22 @@ internal sealed class HomeWorkload : Workload
         catch (Exception error) when (ErrorJudge.CodeOf(error) is "57P03" or "57P01" or "40001" or "72000" or ErrorJudge.UnknownOutcome)
         {
             return error.Message;
+        }
+
+        static async Task WaitAsync(ISqlSession sql, string statement)
+        {
+            try
+            {
+                await sql.QueryAsync(statement);
+            }
+            catch (Exception error) when (ErrorJudge.CodeOf(error) == "40P01")
+            {
+                Report.Count("deadlocks found beside a lost shard");
+            }
+            finally
+            {
+                await sql.QueryAsync("rollback");
+            }
         }
     }
 
@@ -86,6 +112,27 @@ internal sealed class HomeWorkload : Workload
             await using ISqlSession sql =
                 new AdoSession(await client.Db.Sql.ForDatabase(name).OpenConnectionAsync(token), isImpatient: true);
             await sql.QueryAsync(statement);
+        });
+    }
+
+    // The migration is the older transaction, so its validation waits for the writer's prewrite, and does not simply fail (R20).
+    private Task RaceAsync(Client client)
+    {
+        (string table, string name) = ($"race{++_raceCount}", client.Dice.Pick(s_databases));
+        return client.CallAsync($"commits a row and an index of {table} in {name} together", BesideDdl, async token =>
+        {
+            await using ISqlSession migration = new AdoSession(await client.Db.Sql.ForDatabase(name).OpenConnectionAsync(token));
+            ShardForgeConnection connection = await client.Db.Sql.ForDatabase(name).OpenConnectionAsync(token);
+            await using ISqlSession writer = new AdoSession(connection);
+            await migration.QueryAsync($"create table {table} (id int primary key, n int)");
+            await migration.QueryAsync("set enable_seqscan = off; begin; select count(*) from items");
+            await writer.QueryAsync($"begin; insert into {table} values (1, 1); {WriteWide}");
+            connection.Session.TableLocks.ReleaseSince(mark: 0);
+            await migration.QueryAsync($"create index on {table} (n)");
+            await Task.WhenAll(SlowPrewrites.CommitAsync(migration, client.Dice, 150), SlowPrewrites.CommitAsync(writer, client.Dice, 600));
+            if (await migration.NumberAsync($"select id from {table} where n = 1") != 1)
+                Report.Fail($"The row of {table} in {name} is committed, but is missing from its index.");
+            await migration.QueryAsync($"drop table {table}");
         });
     }
 
