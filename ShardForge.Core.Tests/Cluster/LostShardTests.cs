@@ -1,4 +1,5 @@
 using ShardForge.Admin;
+using ShardForge.Common;
 using ShardForge.Sql;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -97,6 +98,59 @@ public sealed class LostShardTests
 
         Assert.That(waiting.Select(static commit => commit.IsCompleted), Is.All.False);
         Assert.That(await Task.WhenAll(waiting), Is.All.EqualTo("57P03"));
+    }
+
+    [Test]
+    public async Task R274_A_deadlock_is_found()
+    {
+        await using ShardForgeConnection first = await OpenAsync(_whole), second = await OpenAsync(_whole);
+        await first.RunAsync("begin; select from orders where id = 11 for update");
+        await second.RunAsync("begin; select pg_advisory_xact_lock(12)");
+        Task<string>[] waits =
+        [
+            first.RunAsync("select pg_advisory_xact_lock(12)").StateAsync(),
+            second.RunAsync("select from orders where id = 11 for update").StateAsync(),
+        ];
+        Assert.That(await Task.WhenAll(waits).WaitAsync(Patience), Has.One.EqualTo("40P01"));
+    }
+
+    [Test]
+    public async Task R274_The_views_of_locks_show_the_databases_that_are_whole()
+    {
+        await using ShardForgeConnection session = await OpenAsync(_whole);
+        await session.RunAsync("select pg_advisory_lock(13)");
+        Assert.That(await session.RunAsync(
+            "select count(*) from pg_locks join pg_stat_activity using (pid) where locktype = 'advisory' and objid = 13"), Is.EqualTo("1"));
+    }
+
+    [Test]
+    public async Task R276_A_notification_adds_no_round_to_a_commit()
+    {
+        int added = await _cluster.AddClientNodeAsync();
+        await _cluster[added].WaitUntilReadyAsync().WaitAsync(Patience);
+        await using (ShardForgeConnection session = await _cluster[added].Sql.ForDatabase(_whole.Name).OpenConnectionAsync())
+            Assert.That(await CountAsync(session, "notify outbox"), Is.EqualTo(await CountAsync(session, "select 1")).And.Positive);
+        await _cluster.StopAsync(added);
+
+        static async Task<int> CountAsync(ShardForgeConnection session, string beside)
+        {
+            int fewest = int.MaxValue;
+            for (int i = 0; i < 5; i++)
+            {
+                await session.RunAsync($"begin; insert into orders (total) values (0); {beside}");
+                fewest = Math.Min(fewest, await CommitAsync(session));
+            }
+
+            return fewest;
+        }
+
+        static async Task<int> CommitAsync(ShardForgeConnection session)
+        {
+            RoundTripCounter trips = new();
+            trips.Enter();
+            await session.RunAsync("commit");
+            return trips.Sequential;
+        }
     }
 
     [Test]

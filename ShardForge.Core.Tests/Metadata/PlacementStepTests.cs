@@ -65,6 +65,18 @@ internal sealed class PlacementStepTests
     }
 
     [Test]
+    public void R273_A_lost_shard_is_missed_only_by_a_node_that_has_lost_a_replica_of_it()
+    {
+        ClusterState wiped = After(States.Formation(4, 1, 3), Replace(3, 9));
+        Assert.That(Missing("n4", down: "n2"), Is.Empty);
+        Assert.That(Missing("n4", down: ""), Has.Member(s_shard));
+        Assert.That(Missing("n3", down: "n2"), Has.Member(s_shard));
+
+        IReadOnlyList<ShardId> Missing(string node, string down) =>
+            NodeShare.Of(wiped, wiped.FindNode(node)!, other => other != down, skipsLost: true).Missing;
+    }
+
+    [Test]
     public void R138_A_group_is_saved_by_a_replica_in_another_zone_and_then_loses_the_member_that_stopped_first()
     {
         ClusterState state = After(States.Formation(5, 1, 3), new LabelNodeCommand("n5", "zone=b"),

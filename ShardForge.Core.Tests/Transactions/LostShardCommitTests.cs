@@ -62,6 +62,22 @@ internal sealed class LostShardCommitTests
     }
 
     [Test]
+    public async Task R275_A_commit_that_finds_no_leader_lets_others_have_the_memory()
+    {
+        await using StubShards world = new(memoryBytes: 4 << 20);
+        (ClientTransaction stuck, ClientTransaction other) = (world.Begin(), world.Begin());
+        await stuck.WaitForMemoryAsync(3 << 20, default);
+        stuck.PutOwned(Row(InSecond), [1]);
+        world.Answer = static _ => Status(ShardStatus.NotLeader);
+        Task commit = stuck.CommitAsync(default).AsTask();
+        await other.WaitForMemoryAsync(1 << 20, default).AsTask().WaitAsync(StubShards.Limit);
+        Assert.That(commit.IsCompleted, Is.False);
+        world.Answer = static _ => null;
+        await commit;
+        other.Rollback();
+    }
+
+    [Test]
     public async Task R47_A_fence_without_a_copy_in_a_written_shard_is_validated_at_the_commit_timestamp()
     {
         await using StubShards world = new();

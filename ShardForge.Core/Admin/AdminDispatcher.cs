@@ -39,7 +39,7 @@ internal sealed class AdminDispatcher(IAdminHost host, AuditLog audit)
 
         AdminCommand.Verify => AnswerAsync(host.VerifyAsync(token)),
         AdminCommand.Check => AnswerAsync(host.Sql.Client.Context.Tasks.RunCancellableAsync("consistency check", detail: null,
-            (job, stop) => ConsistencyCheck.RunAsync(host.Sql, job, wrongIndexes: null, stop), token)),
+            (job, stop) => ConsistencyCheck.RunAsync(host.Sql, job, wrongIndexes: null, lost: [], stop), token)),
         AdminCommand.Compact => AnswerAsync(_cluster.CompactAsync(token)),
         AdminCommand.StartPurge => AnswerAsync(host.Purge.StartAsync(request.BytesPerSecond, token)),
         AdminCommand.PurgeStatus => AnswerAsync(host.Purge.GetAsync(token)),

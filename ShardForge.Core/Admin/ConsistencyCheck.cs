@@ -56,9 +56,10 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
     /// <param name="engine">The node's SQL engine.</param>
     /// <param name="job">Shows the progress.</param>
     /// <param name="wrongIndexes">Receives the indexes that disagree with their tables, or is null.</param>
+    /// <param name="lost">The slots of the shards whose tables are left out.</param>
     /// <param name="cancellationToken">Cancels the check.</param>
-    public static async Task<ConsistencyReport> RunAsync(
-        SqlEngine engine, BackgroundJob job, List<(Table Table, TableIndex Index)>? wrongIndexes, CancellationToken cancellationToken)
+    public static async Task<ConsistencyReport> RunAsync(SqlEngine engine, BackgroundJob job,
+        List<(Table Table, TableIndex Index)>? wrongIndexes, SlotRange[] lost, CancellationToken cancellationToken)
     {
         ClientTransaction reading = await engine.Client.BeginTransactionAsync(s_reading, cancellationToken).ConfigureAwait(false);
         try
@@ -84,8 +85,9 @@ internal sealed class ConsistencyCheck(CatalogImage catalog, Table table, RowSna
 
             ILookup<(DatabaseId, uint), string> broken =
                 faults.ToLookup(static each => (each.Database, each.Fault.Oid), static each => each.Fault.Part);
-            Table[] tables = [.. engine.Catalogs.AllOf(catalog).SelectMany(static each => each.Tables
+            Table[] tables = [.. engine.Catalogs.AllOf(catalog).SelectMany(each => each.Tables
                 .Where(static table => !table.IsSystemTable && !SchemaNames.IsTemporary(table.Schema))
+                .Where(table => !Array.Exists(lost, slots => slots.First <= table.Home.Last && table.Home.First <= slots.Last))
                 .OrderBy(static table => table.Schema, StringComparer.Ordinal).ThenBy(static table => table.Name, StringComparer.Ordinal))];
             job.ShowProgress("tables", () => (report.Tables, tables.Length));
             foreach (Table table in tables)

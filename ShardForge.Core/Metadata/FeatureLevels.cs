@@ -68,6 +68,9 @@ internal static class FeatureLevels
     /// <summary>Databases with <c>colocation by_parent</c>: their indexes, pools and standing locks (R290 to R292).</summary>
     public const int ColocationByParent = Release07;
 
+    /// <summary>Notifications that are stored in their database's shard, where no listener of version 0.6 looks (R276).</summary>
+    public const int HomeNotifications = Release07;
+
     /// <summary>Five replicas of the catalog's shard, of which a planner of version 0.6 would remove two (R272).</summary>
     public const int CatalogReplicas = Release07;
 

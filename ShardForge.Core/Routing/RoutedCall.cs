@@ -63,7 +63,6 @@ internal sealed class RoutedCall
     public const int OverloadRoundsMax = 8;
 
     private HashSet<string>? _askedThisRound;           // most calls ask one node only
-    private bool _isBusy;
 
     public CallState State { get; private set; }
 
@@ -95,6 +94,9 @@ internal sealed class RoutedCall
 
     /// <summary>Whether a write waits for room in the queue of a shard or a link, whatever <see cref="OverloadRoundsMax"/> says.</summary>
     public bool WaitsAtFullQueue { get; set; }
+
+    /// <summary>Whether the last answer came from a leader that is only overloaded.</summary>
+    public bool IsBusy { get; private set; }
 
     public bool WasAsked(string node) => _askedThisRound?.Contains(node) == true;
 
@@ -166,7 +168,7 @@ internal sealed class RoutedCall
         bool allAsked = true;
         for (int i = 0; i < nodes.Count; i++)
             allAsked &= WasAsked(nodes[i]);
-        if (!allAsked && !_isBusy)
+        if (!allAsked && !IsBusy)
             return false;
         BeginRound();
         return true;
@@ -236,7 +238,7 @@ internal sealed class RoutedCall
     private void NoteRefusal(string node, ShardResponse response)
     {
         NoteFailure(node, response.Message is null ? response.Status.ToString() : $"{response.Status} ({response.Message})");
-        _isBusy = response.Status is ShardStatus.Overloaded or ShardStatus.AheadOfOracle;
+        IsBusy = response.Status is ShardStatus.Overloaded or ShardStatus.AheadOfOracle;
         if (response is { Status: ShardStatus.NotLeader, LeaderNode: { } leader } && !string.Equals(leader, node, StringComparison.Ordinal))
             Hint = leader;
     }
@@ -245,7 +247,7 @@ internal sealed class RoutedCall
     {
         FailureCount++;
         Hint = null;
-        _isBusy = WaitsForLock = false;
+        IsBusy = WaitsForLock = false;
         (_askedThisRound ??= new(StringComparer.Ordinal)).Add(node);
         LastFailure = $"{node}: {reason}";
     }

@@ -311,6 +311,8 @@ internal sealed partial class Router(RouterOptions options)
         if (!call.TryEndRound(route.Nodes))
             return Task.CompletedTask;
         _leaders.TryRemove(route.Shard, out _);
+        if (!call.IsBusy && (call.RoundCount >= StuckRounds || !IsLinkedToMajority(route)))
+            LostShardWaits.Report();
         return call.RoundCount < StuckRounds ? DelayAsync(s_backoff, call.RoundCount, deadline) : DelayStuckAsync(deadline);
     }
 

@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Routing;
 
 namespace ShardForge.Transactions;
 
@@ -91,10 +92,15 @@ internal struct TransactionMemory
         context.MemoryQueue.NoteRelease(_owner);
     }
 
+    /// <summary>Keeps the overdraft for the calling method's commit, unless that has to wait for a lost shard (R275).</summary>
     public readonly void NoteCommit(TransactionContext context)
     {
-        if (_reserved is not null)
-            context.MemoryQueue.NoteCommit(_owner);
+        if (_reserved is null)
+            return;
+        context.MemoryQueue.NoteCommit(_owner);
+        LostShardWaits.Observe(Releasing(context.MemoryQueue, _owner));
+
+        static Action Releasing(MemoryQueue queue, long owner) => () => queue.NoteRelease(owner);
     }
 
     public void Release(TransactionContext context)

@@ -110,9 +110,10 @@ public sealed class AdvisoryGrantTests
         Assert.That(await locks.RequestAsync(keys[1], waiter, live, waits: true, default), Is.EqualTo(AdvisoryOutcome.Queued));
 
         await LeaseRows.EndAsync(node.Node.Client, dead.Id, count: null, default);
-        Assert.That(await locks.ListAsync(default), Is.EqualTo([new AdvisoryLockEntry(keys[1], 1, IsShared: false, IsGranted: true)]));
+        Assert.That(await locks.ListAsync([], default),
+            Is.EqualTo([new AdvisoryLockEntry(keys[1], 1, IsShared: false, IsGranted: true)]));
         await locks.RemoveEndedAsync(default);
-        Assert.That((await AdvisoryRows.ReadAllAsync(node.Node.Client, node.Node.Sql.Catalogs.Versions, default))
+        Assert.That((await AdvisoryRows.ReadAllAsync(node.Node.Client, node.Node.Sql.Catalogs.Versions, [], default))
             .SelectMany(static each => each.Queue.Holders), Is.EqualTo([waiter]));
         await Assert.ThatAsync(() => locks.RequestAsync(keys[0], holder, dead, waits: true, default),
             Throws.InstanceOf<OperationCanceledException>());

@@ -127,7 +127,7 @@ public sealed class AdvisoryQueueTests
     /// <summary>S and X are holders, s and x are waiters.</summary>
     private async Task<string> ListAsync()
     {
-        List<AdvisoryLockEntry> entries = await _cluster[2].Node.Sql.AdvisoryLocks.ListAsync(default);
+        List<AdvisoryLockEntry> entries = await _cluster[2].Node.Sql.AdvisoryLocks.ListAsync([], default);
         return string.Join(' ', entries.Select(static each => each.IsGranted ? each.IsShared ? 'S' : 'X' : each.IsShared ? 's' : 'x'));
     }
 }

@@ -24,7 +24,7 @@ public sealed class LeaseTests
         await cluster.KillAsync(0);
         HurrySweep(cluster[1], cluster[2]);
         await SqlCalls.UntilAsync(
-            async () => (await cluster[1].Node.Sql.AdvisoryLocks.ListAsync(default)).Count == 0, "the end of the lease");
+            async () => (await cluster[1].Node.Sql.AdvisoryLocks.ListAsync([], default)).Count == 0, "the end of the lease");
         await SqlCalls.UntilAsync(async () => await cluster[1].RunAsync(TemporaryTables) == "0", "the drop of the schema");
     }
 

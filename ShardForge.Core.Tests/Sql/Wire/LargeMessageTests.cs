@@ -107,6 +107,24 @@ public sealed class LargeMessageTests
     }
 
     [Test]
+    public async Task An_upload_that_has_no_memory_to_wait_in_is_refused([Values] bool hasCommitted)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlConnection holder = await node.Cluster.ConnectAsync();
+        await holder.AskAsync("create table t (s text); create table u (s text)");
+        await holder.AskAsync("begin; lock table t");
+        WorkSpace space = node.Cluster.Sql.Engine.WorkSpace!;
+        using MemoryAccount.Reservation others = space.WaitingMessages.Reserve();
+        others.Resize(space.WaitingMessages.BytesMax);
+        using RawClient client = await LogInAsync(node.Cluster);
+
+        string before = hasCommitted ? "begin; insert into u values (''); commit; " : "";
+        await client.SendAsync(Query($"{before}insert into t values ('{s_large}')"));
+        Assert.That(await client.ReadAsync(), Does.Contain(hasCommitted ? "40003" : "40001").And.EndWith("ZI"));
+        await TestData.UntilAsync(() => space.Messages.Bytes == 0, "its place is free");
+    }
+
+    [Test]
     public async Task A_message_that_has_paused_goes_on()
     {
         await using WireNode node = await WireNode.OpenAsync();

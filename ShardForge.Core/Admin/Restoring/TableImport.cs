@@ -357,7 +357,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         {
             Guid epoch = store.NextRowId();
             _change.Replace(now, now with { Epoch = epoch });
-            for (int part = 0; part < TableEpoch.PartCount; part++)
+            foreach (int part in TableEpoch.PartsIn(TableEpoch.SlotsToWrite(now, store.Client.Context.Features)))
                 store.Put(TableEpoch.KeyOf(now.StorageId, part), epoch.ToByteArray());
         }
 

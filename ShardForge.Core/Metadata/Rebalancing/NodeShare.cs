@@ -12,8 +12,10 @@ internal sealed record NodeShare(IReadOnlyList<(ShardId Shard, ReplicaId Replica
     /// <remarks>
     /// A group must count as missing only if <see cref="PlacementPlanner"/> is going to fill it, or the node would wait for ever. So a
     /// member on a node that is merely down counts as present, and the number of votes is the lowest that the planner may want.
+    /// <para>The planner cannot fill a group without a majority. With <paramref name="skipsLost"/>, such a group counts only if the node
+    /// has lost a replica of it (R273).</para>
     /// </remarks>
-    public static NodeShare Of(ClusterState state, NodeInfo node, Func<string, bool> isReachable)
+    public static NodeShare Of(ClusterState state, NodeInfo node, Func<string, bool> isReachable, bool skipsLost = false)
     {
         HashSet<string> unlisted = NodeListing.FindUnlisted(state, isReachable);
         NodeInfo[] hosts = [.. state.Nodes.Where(each => each.IsActive && state.MayHoldReplicas(each) && !unlisted.Contains(each.NodeId))];
@@ -29,6 +31,8 @@ internal sealed record NodeShare(IReadOnlyList<(ShardId Shard, ReplicaId Replica
                 : isAllowed && kept.Length < state.ReplicasWanted(state.FindShard(shard)!, hosts);
             if (RaftMember.Find(kept, node, static (each, host) => host.Has(each)) is { } own)
                 held.Add((shard, own.Replica));
+            else if (skipsLost && group.ReplicaOn(node.NodeId) is null && !PlacementPlanner.HasMajority(state, group.Replicas, isReachable))
+                continue;
             else if ((isHost && isShort) || (group.Change is { Kind: MemberChange.Add } change && node.Has(change.Replica)))
                 missing.Add(shard);
         }

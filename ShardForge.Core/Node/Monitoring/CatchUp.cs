@@ -24,6 +24,7 @@ internal sealed class CatchUp(NodeCore core, OpenReplicas replicas, PeerHealth p
     private readonly HashSet<ReplicaId> _caughtUp = [];
     private readonly Dictionary<ShardId, (LogIndex Index, long At)> _marks = [];
     private readonly TaskCompletionSource _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly long _begunAt = Stopwatch.GetTimestamp();
     private long _movedAt;          // when the node last expected a replica, or zero
     private Task? _settled;
 
@@ -86,7 +87,10 @@ internal sealed class CatchUp(NodeCore core, OpenReplicas replicas, PeerHealth p
         // A state without this run is from before the start, and may lack replicas that the node has been given since.
         bool isCurrent = !state.HasSeveralNodes || (own.OpenCounter == run && (core.Config.Role.Own is not { } entry
             || own.Listing.Name == entry.Name));
-        NodeShare share = NodeShare.Of(state, own, core.IsReachable);
+
+        // A new node may stand in for a member of a lost shard, so it waits. One that has restarted only needs time to find its peers.
+        bool skipsLost = core.Location.IsFormed && Stopwatch.GetElapsedTime(_begunAt) > core.Live.OperationTimeout;
+        NodeShare share = NodeShare.Of(state, own, core.IsReachable, skipsLost);
 
         // Until the cluster knows that the log has grown, it would accept a copy of the directory from before this start (R38).
         ulong start = core.Metadata.LogEndAtStart;

@@ -3,11 +3,13 @@ using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Node.Monitoring;
 using ShardForge.Replication;
+using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Upkeep;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Transactions;
 
 namespace ShardForge.Node.Repair;
 
@@ -58,7 +60,8 @@ internal sealed class RepairedDirectory(
         async Task RunRoundAsync()
         {
             await readiness.WaitUntilBroughtUpAsync(core.Stopping).ConfigureAwait(false);
-            await readiness.WaitForLeadersAsync(static _ => true, core.Stopping).ConfigureAwait(false);
+            await readiness.WaitForOracleAndCatalogAsync(core.Stopping).ConfigureAwait(false);
+            await readiness.WaitForOtherShardsAsync(core.Stopping).ConfigureAwait(false);
             await ThreadPoolYield.OffLoop();
             long begun = Stopwatch.GetTimestamp();
             string? problem = await MendAsync().ConfigureAwait(false);
@@ -72,13 +75,17 @@ internal sealed class RepairedDirectory(
     /// <returns>What is still wrong, or null.</returns>
     private async Task<string?> MendAsync()
     {
+        TransactionContext context = sql.Client.Context;
+        ShardRoute[] lost = await SilentShards.FindAsync(context, context.Router.Maps.Current!.Shards, core.Stopping).ConfigureAwait(false);
+        SlotRange[] leftOut = Array.ConvertAll(lost, static shard => shard.Slots);
+
         // Where other replicas have what this one has lost, they outvote it, and it is replaced with a copy.
         foreach (ShardReplica replica in replicas.Shards)
             await comparison.RunAsync(replica.Shard, bytesPerSecond: null, core.Stopping).ConfigureAwait(false);
         List<(Table Table, TableIndex Index)> wrong = [];
         await core.Tasks.RunCancellableAsync("consistency check", detail: null,
-            (job, token) => ConsistencyCheck.RunAsync(sql, job, wrong, token), core.Stopping).ConfigureAwait(false);
-        string? problem = null;
+            (job, token) => ConsistencyCheck.RunAsync(sql, job, wrong, leftOut, token), core.Stopping).ConfigureAwait(false);
+        string? problem = lost.Length == 0 ? null : $"The tables in shard {lost[0].Shard} are checked when it has a leader again.";
         foreach ((Table table, TableIndex index) in wrong)
         {
             try

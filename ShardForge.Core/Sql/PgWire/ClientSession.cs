@@ -266,6 +266,8 @@ internal sealed class ClientSession(
             throw translated;
         connection.Aborted.ThrowIfCancellationRequested();
         SqlException explained = connection.Running.Explain(translated);
+        if (explained != translated)
+            explained = session.Outcome.Explain(explained)!;
 
         // Only the end of the session keeps a command from running that the client has sent already.
         if (_batch.EndsSession || (DriverQueries.IsOfNode(translated) && (DriverQueries.PrecedesCommand(own) || NextBatchDependsOnThis())))

@@ -1,5 +1,6 @@
 using System.Diagnostics;
 using ShardForge.Common;
+using ShardForge.Routing;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.PgWire.Messages;
 using ShardForge.Sql.Session;
@@ -9,8 +10,8 @@ namespace ShardForge.Sql.PgWire;
 /// <summary>Leaves a client's large statement in the socket until the node has memory for it, and holds that to the batch's end.</summary>
 /// <remarks>
 /// An INSERT with 6 MB of values takes about six times as much, as bytes, as text, as a tree and as a plan.
-/// <para>A message that waits for a lock or for its client steps aside: it gives its place to the next in the queue, and what it has in
-/// memory is counted in <see cref="WorkSpace.WaitingMessages"/>. Only when that is full too does it keep its place.</para>
+/// <para>A message that waits for a lock, a lost shard or its client steps aside: it gives its place to the next in the queue, and what it
+/// has in memory is counted in <see cref="WorkSpace.WaitingMessages"/>. If that is full too, its statement is refused (R275).</para>
 /// </remarks>
 internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader, RunningStatement running)
 {
@@ -25,7 +26,11 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
     private static readonly TimeSpan s_patienceMax = TimeSpan.FromMilliseconds(25);
 
     private readonly WorkSpace? _space = session.Engine.WorkSpace;
+
+    // Guards the reservations, because any of a statement's parallel calls may meet a lost shard.
+    private readonly Lock _gate = new();
     private MemoryAccount.Reservation? _reserved, _aside;
+    private bool _isEntering, _observesShards;
     private long _owner, _waitingBytes;
     private TimeSpan _patience;
 
@@ -39,7 +44,31 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
 
     /// <summary>Waits until the node has memory for a large message. For its client, the statement is running meanwhile.</summary>
     /// <returns>False after a cancel request, <c>statement_timeout</c>, or the loss of the client.</returns>
-    public async ValueTask<bool> TryEnterAsync(CancellationToken cancellationToken)
+    public ValueTask<bool> TryEnterAsync(CancellationToken cancellationToken)
+    {
+        // This method is not async, so the handler stays in the connection's execution context.
+        if (!_observesShards)
+            LostShardWaits.Observe(StepAside);
+        _observesShards = true;
+        return EnterAsync(cancellationToken);
+    }
+
+    private async ValueTask<bool> EnterAsync(CancellationToken cancellationToken)
+    {
+        lock (_gate)
+            _isEntering = true;
+        try
+        {
+            return await WaitForRoomAsync(cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            lock (_gate)
+                _isEntering = false;
+        }
+    }
+
+    private async ValueTask<bool> WaitForRoomAsync(CancellationToken cancellationToken)
     {
         long bytes = Math.Min(reader.NextLength * BytesForEachByte, _space?.BytesMax ?? 0);
         if (_space is null || bytes <= _reserved?.Bytes || reader.UnreadBytes - _stalledAt is >= 0 and < StepBytes)
@@ -75,14 +104,26 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
     public ValueTask<int> During(ValueTask<int> receiving) =>
         _reserved is null || receiving.IsCompleted ? receiving : WatchAsync(receiving.AsTask());
 
-    /// <summary>Gives the place up, because the batch begins to wait for a lock or for its client.</summary>
-    public void StepAside() => TryStepAside(_waitingBytes);
+    /// <summary>Gives the place up, because the batch begins to wait for a lock, a lost shard or its client.</summary>
+    public void StepAside()
+    {
+        lock (_gate)
+        {
+            if (_reserved is not null && !_isEntering && !TryStepAside(_waitingBytes))
+                running.Refuse();
+        }
+    }
 
     public void Leave()
     {
-        _aside?.Dispose();
-        (_aside, _waitingBytes, _stalledAt) = (null, 0, null);
-        LeaveQueue();
+        if (!_observesShards)
+            return;
+        lock (_gate)
+        {
+            _aside?.Dispose();
+            (_aside, _waitingBytes, _stalledAt) = (null, 0, null);
+            LeaveQueue();
+        }
     }
 
     private async ValueTask<int> WatchAsync(Task<int> receiving)
@@ -99,18 +140,23 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
 
     private bool TryStepAside(long bytes)
     {
-        if (_reserved is null)
-            return false;
-        _aside ??= _space!.WaitingMessages.Reserve();
-        long before = _aside.Bytes;
-        if (!_aside.Resize(Math.Max(before, bytes)))
+        lock (_gate)
         {
-            _aside.Resize(before);
-            return false;
-        }
+            if (_reserved is null)
+                return false;
+            _aside ??= _space!.WaitingMessages.Reserve();
+            long before = _aside.Bytes;
 
-        LeaveQueue();
-        return true;
+            // A message that is larger than the whole account may wait alone.
+            if (!_aside.Resize(Math.Max(before, Math.Min(bytes, _space!.WaitingMessages.BytesMax))))
+            {
+                _aside.Resize(before);
+                return false;
+            }
+
+            LeaveQueue();
+            return true;
+        }
     }
 
     private void LeaveQueue()

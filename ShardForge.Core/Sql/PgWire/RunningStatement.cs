@@ -13,6 +13,9 @@ internal sealed class RunningStatement(TimeProvider timeProvider) : ICancelTraps
 {
     private const string TimeoutMessage = "canceling statement due to statement timeout";
 
+    private const string OverloadMessage = "The statement would have to wait, and the large statements that wait already have all the "
+        + "memory for that (8 x Limits.AllStatementsBytesMax). It was cancelled. Retry after a pause.";
+
     private readonly Lock _gate = new();
     private readonly Stack<CancelTrap> _traps = new();
     private CancellationTokenSource _source = new();
@@ -24,6 +27,7 @@ internal sealed class RunningStatement(TimeProvider timeProvider) : ICancelTraps
     {
         Timeout,
         Request,
+        Overload,
         Abort,
     }
 
@@ -69,6 +73,9 @@ internal sealed class RunningStatement(TimeProvider timeProvider) : ICancelTraps
     /// <summary>Cancels the running statement. A request that arrives between statements is ignored.</summary>
     public void Cancel() => Cancel(Cause.Request);
 
+    /// <summary>Cancels the running statement, because the node has no memory in which its large message could wait.</summary>
+    public void Refuse() => Cancel(Cause.Overload);
+
     /// <summary>Cancels this statement and every later one.</summary>
     public void Abort() => Cancel(Cause.Abort);
 
@@ -108,13 +115,19 @@ internal sealed class RunningStatement(TimeProvider timeProvider) : ICancelTraps
         }
     }
 
-    /// <summary>Replaces a cancellation error with the statement timeout error, if the timeout caused it.</summary>
+    /// <summary>Replaces a cancellation error with that of the timeout or the refusal that has caused it.</summary>
     public SqlException Explain(SqlException error)
     {
         lock (_gate)
         {
-            return error.SqlState == SqlState.Cancelled && _cause == Cause.Timeout && _source.IsCancellationRequested
-                ? new SqlException(error.SqlState, TimeoutMessage) : error;
+            return error.SqlState != SqlState.Cancelled || !_source.IsCancellationRequested ? error : _cause switch
+            {
+                Cause.Timeout => new SqlException(error.SqlState, TimeoutMessage),
+
+                // After an error of class 53, Npgsql would empty its pool.
+                Cause.Overload => new SqlException(SqlState.SerializationFailure, OverloadMessage),
+                _ => error,
+            };
         }
     }
 }

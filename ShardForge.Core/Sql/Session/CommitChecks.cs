@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -110,7 +109,7 @@ internal readonly struct CommitChecks(TransactionStore store)
         if (store.Schema is TransactionDdl schema)
             await schema.PublishAsync(cancellationToken).ConfigureAwait(false);
         List<(Table Table, Timestamp Since)> exclusive = store.Tables!.FindExclusive();
-        bool staysAtHome = store.Client.Context.Features.IsAgreed(FeatureLevels.HomeEpochs);
+        ClusterFeatures features = store.Client.Context.Features;
         if (store.HasChangedCatalog || exclusive.Count > 0)
         {
             SlotRange[] validated =
@@ -153,7 +152,6 @@ internal readonly struct CommitChecks(TransactionStore store)
         if (store.HasChangedCatalog)
             await store.Uncommitted!.PublishAsync(store.Session.Engine.Catalogs.Versions, cancellationToken).ConfigureAwait(false);
 
-        // A writer of version 0.6 validates a part in any shard that it writes.
-        SlotRange SlotsOfEpoch(Table table) => staysAtHome ? TableEpoch.SlotsOf(table) : SlotRange.All;
+        SlotRange SlotsOfEpoch(Table table) => TableEpoch.SlotsToWrite(table, features);
     }
 }

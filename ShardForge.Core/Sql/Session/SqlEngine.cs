@@ -62,7 +62,7 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public RecentStart RecentStart { get; } = new(client.Context.TimeProvider);
 
-    public NotificationFeed Notifications { get; } = new(client);
+    public NotificationFeeds Notifications { get; } = new(client);
 
     public ClusterClients Clients { get; } = new(client, peers);
 

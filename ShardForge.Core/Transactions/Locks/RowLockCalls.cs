@@ -183,7 +183,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
 
     public async ValueTask<OperationId[]> InspectAsync(byte[] key)
     {
-        using Deadline deadline = context.StartBackground();
+        using Deadline deadline = SilentShards.StartCall(context, context.Router.Maps.Current!.Find(key), CancellationToken.None);
         RowLockRequest request = new() { Step = RowLockStep.Inspect, Transaction = transaction.Id };
         RowLockAnswer? answer = null;
         while (answer is null)

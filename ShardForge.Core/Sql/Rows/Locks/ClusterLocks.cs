@@ -143,10 +143,11 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     public async Task<WaitForGraph> CollectAsync(CancellationToken cancellationToken) =>
         (await CollectDirectlyAsync(cancellationToken).ConfigureAwait(false)).ToGraph();
 
-    /// <summary>Returns a warning for each node whose sessions a graph lacks.</summary>
+    /// <summary>Returns a warning for each node whose sessions a graph lacks, and for each shard whose locks it lacks.</summary>
     public IEnumerable<string> DescribeMissing(WaitForGraph graph) => _peers.Others
         .Where(node => !graph.Reports.Any(report => report.Node == node.NodeId))
-        .Select(static node => ClusterMonitor.DescribeSilent(node.NodeId));
+        .Select(static node => ClusterMonitor.DescribeSilent(node.NodeId))
+        .Concat(graph.SilentShards.Select(static shard => $"Shard {shard} has no leader, so its advisory locks are not shown."));
 
     /// <summary>Collects the graph for a deadlock check. If some node cannot be reached from here, the others are asked for
     /// theirs.</summary>
@@ -189,7 +190,8 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     {
         Task<byte[]?[]> others = AskOthersAsync(new LockRequest(Message: null));
         Task<LockReport> here = ReportAsync();
-        List<AdvisoryLockEntry> advisory = await Advisory.ListAsync(cancellationToken).ConfigureAwait(false);
+        List<ShardId> silent = [];
+        List<AdvisoryLockEntry> advisory = await Advisory.ListAsync(silent, cancellationToken).ConfigureAwait(false);
         List<LockReport> reports = [await here.WaitAsync(cancellationToken).ConfigureAwait(false)];
         foreach (byte[]? answer in await others.WaitAsync(cancellationToken).ConfigureAwait(false))
         {
@@ -197,7 +199,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
                 reports.Add(JsonSerializer.Deserialize(answer, LockJson.Default.LockReport)!);
         }
 
-        return new ClusterLockReport(reports, advisory);
+        return new ClusterLockReport(reports, advisory) { SilentShards = silent };
     }
 
     public async ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)

@@ -52,5 +52,9 @@ internal sealed record LockReport(string Node, SessionReport[] Sessions, WaitEdg
 /// <summary>Everything that one node has collected for a wait-for graph.</summary>
 internal sealed record ClusterLockReport(List<LockReport> Nodes, List<AdvisoryLockEntry> Advisory)
 {
-    public WaitForGraph ToGraph() => new(Nodes, Advisory);
+    /// <inheritdoc cref="WaitForGraph.SilentShards"/>
+    [JsonIgnore]
+    public IReadOnlyList<ShardId>? SilentShards { get; init; }
+
+    public WaitForGraph ToGraph() => new(Nodes, Advisory) { SilentShards = SilentShards ?? [] };
 }

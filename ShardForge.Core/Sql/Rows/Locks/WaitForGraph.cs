@@ -44,6 +44,9 @@ internal sealed class WaitForGraph
 
     public IReadOnlyList<AdvisoryLockEntry> Advisory { get; }
 
+    /// <summary>The shards that have not answered, and whose advisory locks are missing (R274).</summary>
+    public IReadOnlyList<ShardId> SilentShards { get; init; } = [];
+
     public int WaiterCount => _waits.Count;
 
     public SessionReport? Find(int processId) => _sessions.GetValueOrDefault(processId);

@@ -1,4 +1,5 @@
 using System.Buffers;
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Transactions;
@@ -42,6 +43,10 @@ internal static class TableEpoch
     public static SlotRange SlotsOf(Table table) =>
         Math.Min(FirstPartIn(table.Home), PartCount - 1) * ClientTransaction.FenceSlots is var first
             && table.Home.Contains(new Slot((ushort)first)) ? table.Home : SlotRange.Of(new Slot((ushort)first));
+
+    /// <summary>Returns the slots in which a new epoch is written. A writer of version 0.6 validates a part in any shard.</summary>
+    public static SlotRange SlotsToWrite(Table table, ClusterFeatures features) =>
+        features.IsAgreed(FeatureLevels.HomeEpochs) ? SlotsOf(table) : SlotRange.All;
 
     /// <summary>Returns the parts whose keys are in some slots.</summary>
     public static IEnumerable<int> PartsIn(SlotRange slots) =>

@@ -8,9 +8,9 @@ namespace ShardForge.Sql.Session.Notifications;
 /// <remarks><code>
 /// SessionChannels ─► NotificationRows ─► (commit, change feed) ─► NotificationFeed ─► NotificationInbox ─► SessionChannels
 /// </code>
-/// One change feed serves the whole node while any session listens. It resumes from its position after a leader change.
+/// One change feed runs while any of those sessions listens. It resumes from its position after a leader change.
 /// </remarks>
-internal sealed class NotificationFeed(StoreClient client)
+internal sealed class NotificationFeed(StoreClient client, PlacedRange[] ranges)
 {
     private static readonly TimeSpan s_retryPause = TimeSpan.FromMilliseconds(100);
     private static readonly TimeSpan s_deliveryLimit = TimeSpan.FromSeconds(2);
@@ -54,6 +54,12 @@ internal sealed class NotificationFeed(StoreClient client)
         }
     }
 
+    public bool HasListeners(DatabaseId database, List<ShardForgeNotification> sent)
+    {
+        lock (_gate)
+            return sent.Exists(each => _channels.ContainsKey((database, each.Channel)));
+    }
+
     /// <summary>
     /// Waits up to two seconds until this node's listeners have a commit's notifications. Programs written for PostgreSQL expect them with
     /// the result of the listener's next statement.
@@ -66,7 +72,7 @@ internal sealed class NotificationFeed(StoreClient client)
             Task progress;
             lock (_gate)
             {
-                if (_position >= commit || !sent.Exists(each => _channels.ContainsKey((database, each.Channel))))
+                if (_position >= commit || !HasListeners(database, sent))
                     return;
                 progress = (_progress ??= new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously)).Task;
             }
@@ -84,7 +90,7 @@ internal sealed class NotificationFeed(StoreClient client)
             try
             {
                 await foreach (ChangeSet set in
-                    client.WatchAsync(NotificationRows.Range, position, WatchOptions.Default, stopping).ConfigureAwait(false))
+                    client.WatchAsync(ranges, position, WatchOptions.Default, mayOmit: false, stopping).ConfigureAwait(false))
                 {
                     position = set.Position;
                     opened.TrySetResult();

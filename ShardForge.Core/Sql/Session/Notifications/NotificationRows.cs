@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -11,7 +12,8 @@ namespace ShardForge.Sql.Session.Notifications;
 /// <remarks><code>
 /// 61 notifications   (transaction, number)   process id, channel, payload, database (null for the default one)
 /// </code>
-/// Keys are never used twice, so senders do not conflict. All rows are in one slot, so a listening node watches one shard.
+/// Keys are never used twice, so senders do not conflict. The rows are in the slot of their database's advisory locks, so a
+/// commit that writes a colocated table and notifies is one log entry (R276).
 /// </remarks>
 internal static class NotificationRows
 {
@@ -22,11 +24,18 @@ internal static class NotificationRows
         61, "notifications", 2, ("transaction", SqlTypes.Uuid), ("number", SqlTypes.Int4), ("process_id", SqlTypes.Int4),
         ("channel", SqlTypes.Text), ("payload", SqlTypes.Text), ("database", SqlTypes.Oid));
 
-    public static PlacedRange Range { get; } = SystemTables.RangeOf(s_table.Id, s_table.Id);
+    private static readonly PlacedRange s_ofCatalog = SystemTables.RangeOf(s_table.Id, s_table.Id);
+
+    /// <summary>Returns the ranges with the rows of the databases in some slots.</summary>
+    /// <remarks>That includes the catalog's slot, where all senders write who have not seen feature level 8 yet.</remarks>
+    public static PlacedRange[] RangesOf(SlotRange slots) =>
+        slots.Contains(SystemTables.Slot) ? [s_ofCatalog with { Slots = slots }] : [s_ofCatalog, s_ofCatalog with { Slots = slots }];
 
     /// <summary>Writes a transaction's notifications. Duplicates are sent once, at the position of the first.</summary>
-    public static void Write(TransactionStore store, IEnumerable<ShardForgeNotification> notifications)
+    public static void Write(TransactionStore store, Slot? lockSlot, IEnumerable<ShardForgeNotification> notifications)
     {
+        Slot slot = lockSlot is { } own
+            && store.Client.Context.Features.IsAgreed(FeatureLevels.HomeNotifications) ? own : SystemTables.Slot;
         SqlValue transaction = SqlValue.From(store.NextRowId());
         long number = 0;
         foreach (ShardForgeNotification each in notifications.DistinctBy(static each => (each.Channel, each.Payload)))
@@ -36,7 +45,8 @@ internal static class NotificationRows
                 transaction, SqlValue.From(number++), SqlValue.From((long)each.ProcessId), SqlValue.From(each.Channel),
                 SqlValue.From(each.Payload), store.Database.IsDefault ? SqlValue.Null : SqlValue.From((long)store.Database.Number),
             ];
-            store.Transaction.Put(s_table.Storage.KeyOf(row), s_table.Storage.ValueOf(row, transaction: 0), LifeMilliseconds);
+            byte[] key = NamespaceKey.Create(KeyNamespace.Tables, NamespaceKey.BytesOf(s_table.Storage.KeyOf(row)), slot);
+            store.Transaction.Put(key, s_table.Storage.ValueOf(row, transaction: 0), LifeMilliseconds);
         }
     }
 
@@ -44,7 +54,8 @@ internal static class NotificationRows
     public static async Task DeleteAllAsync(StoreClient client, CancellationToken cancellationToken)
     {
         const int RowsAtOnce = 256;
-        await foreach (byte[][] keys in client.ScanAsync(Range, new ScanOptions(), cancellationToken).Select(static row => row.Key)
+        PlacedRange all = s_ofCatalog with { Slots = SlotRange.All };
+        await foreach (byte[][] keys in client.ScanAsync(all, new ScanOptions(), cancellationToken).Select(static row => row.Key)
             .Chunk(RowsAtOnce).WithCancellation(cancellationToken).ConfigureAwait(false))
         {
             await client.RunSystemTransactionAsync((transaction, _) =>

@@ -16,6 +16,9 @@ internal sealed class SessionChannels(SqlSession session)
     private readonly HashSet<string> _subscribed = new(StringComparer.Ordinal);
     private Work _work = new([], [], 0);
 
+    // All subscriptions use one feed, which keeps the channels in commit order. It is null while there are none.
+    private NotificationFeed? _feed;
+
     /// <summary>The pending state that a commit would apply. It is immutable, so a rollback simply restores an earlier instance.</summary>
     private sealed record Work(ImmutableList<string> Channels, ImmutableList<ShardForgeNotification> Unsent, long UnsentBytes);
 
@@ -26,7 +29,7 @@ internal sealed class SessionChannels(SqlSession session)
 
     public bool HasWork => !_work.Unsent.IsEmpty || _work.Channels != Listening;
 
-    private NotificationFeed Feed => session.Engine.Notifications;
+    private NotificationFeed Feed => _feed ??= session.Engine.Notifications.For(session.Engine.LockSlot);
 
     public void Listen(string channel)
     {
@@ -76,7 +79,7 @@ internal sealed class SessionChannels(SqlSession session)
                 await Feed.SubscribeAsync((session.Engine.Database, channel), Inbox, cancellationToken).ConfigureAwait(false);
         }
 
-        NotificationRows.Write(store, _work.Unsent);
+        NotificationRows.Write(store, session.Engine.LockSlot, _work.Unsent);
     }
 
     public ValueTask CompleteCommitAsync(TransactionStore store)
@@ -84,7 +87,8 @@ internal sealed class SessionChannels(SqlSession session)
         List<ShardForgeNotification> sent = [.. _work.Unsent];
         Listening = _work.Channels;
         RollbackTo(new Work(Listening, [], 0));
-        return store.Transaction.Committed is { } commit ? Feed.WaitForDeliveryAsync(commit, store.Database, sent) : default;
+        return store.Transaction.Committed is { } commit
+            ? session.Engine.Notifications.WaitForDeliveryAsync(commit, store.Database, sent) : default;
     }
 
     /// <returns>The next notification, or null if none is queued.</returns>
@@ -123,7 +127,7 @@ internal sealed class SessionChannels(SqlSession session)
             _subscribed.Remove(channel);
             Feed.Unsubscribe((session.Engine.Database, channel), Inbox);
             if (_subscribed.Count == 0)
-                Inbox = new NotificationInbox();
+                (Inbox, _feed) = (new NotificationInbox(), null);
         }
     }
 }

@@ -72,7 +72,8 @@ internal sealed class LeaseSweep(SqlEngine engine)
         _isRemovalDue = false;
         try
         {
-            await engine.AdvisoryLocks.RemoveEndedAsync(_stopping).ConfigureAwait(false);
+            if (!await engine.AdvisoryLocks.RemoveEndedAsync(_stopping).ConfigureAwait(false))
+                _isRemovalDue = true;
         }
         catch (Exception error) when (error is ShardForgeException or OperationCanceledException or ObjectDisposedException)
         {

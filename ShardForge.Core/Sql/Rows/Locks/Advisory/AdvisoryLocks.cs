@@ -37,13 +37,13 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
 
     /// <summary>
     /// Lists each lock's holders, and then its waiters in queue order. The list is a consistent snapshot of the whole cluster, taken during
-    /// the call.
+    /// the call. It lacks the locks of the shards that do not answer, which are added to <paramref name="silent"/>.
     /// </summary>
-    public async Task<List<AdvisoryLockEntry>> ListAsync(CancellationToken cancellationToken)
+    public async Task<List<AdvisoryLockEntry>> ListAsync(List<ShardId> silent, CancellationToken cancellationToken)
     {
         List<AdvisoryLockEntry> entries = [];
         Dictionary<Guid, bool> isAlive = [];
-        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await ReadAllAsync(cancellationToken).ConfigureAwait(false))
+        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await ReadAllAsync(silent, cancellationToken).ConfigureAwait(false))
         {
             await RemoveEndedAsync(queue, isAlive, cancellationToken).ConfigureAwait(false);
             entries.AddRange(queue.Holders.Select(each => new AdvisoryLockEntry(key, each.Session, each.IsShared, IsGranted: true)));
@@ -115,11 +115,13 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         ChangeAsync([key], (_, queue) => queue.Promote(processId), alwaysWrites: false, cancellationToken);
 
     /// <summary>Removes the holders and waiters whose lease has expired from all locks.</summary>
-    public async Task RemoveEndedAsync(CancellationToken cancellationToken)
+    /// <returns>False if a shard has not answered, so that some may be left.</returns>
+    public async Task<bool> RemoveEndedAsync(CancellationToken cancellationToken)
     {
+        List<ShardId> silent = [];
         Dictionary<Guid, bool> isAlive = [];
         List<AdvisoryKey> stale = [];
-        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await ReadAllAsync(cancellationToken).ConfigureAwait(false))
+        foreach ((AdvisoryKey key, AdvisoryQueue queue) in await ReadAllAsync(silent, cancellationToken).ConfigureAwait(false))
         {
             if (await RemoveEndedAsync(queue, isAlive, cancellationToken).ConfigureAwait(false))
                 stale.Add(key);
@@ -127,6 +129,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
 
         foreach (AdvisoryKey[] keys in stale.Chunk(KeysPerTransactionMax))
             await ChangeAsync(keys, static (_, _) => { }, alwaysWrites: false, cancellationToken).ConfigureAwait(false);
+        return silent.Count == 0;
     }
 
     /// <summary>
@@ -138,8 +141,8 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         return new(PeerReply.Empty);
     }
 
-    private ValueTask<List<(AdvisoryKey, AdvisoryQueue)>> ReadAllAsync(CancellationToken cancellationToken) =>
-        AdvisoryRows.ReadAllAsync(_client, _catalogs, cancellationToken);
+    private ValueTask<List<(AdvisoryKey, AdvisoryQueue)>> ReadAllAsync(List<ShardId> silent, CancellationToken cancellationToken) =>
+        AdvisoryRows.ReadAllAsync(_client, _catalogs, silent, cancellationToken);
 
     private bool TryWake(AdvisoryRequest request) => _waiting.GetValueOrDefault(request)?.TrySetResult() is not null;
 

@@ -1,3 +1,4 @@
+using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
@@ -41,40 +42,47 @@ internal static class AdvisoryRows
     public static AdvisoryQueue Read(AdvisoryKey key, byte[]? value) =>
         value is null ? new AdvisoryQueue([], []) : ToQueue(s_locks.Read(KeyOf(key with { Database = default }), value));
 
-    /// <summary>Reads all locks at one timestamp.</summary>
+    /// <summary>Reads the locks at one timestamp. Shards that do not answer are added to <paramref name="silent"/> (R274).</summary>
     public static async ValueTask<List<(AdvisoryKey Key, AdvisoryQueue Queue)>> ReadAllAsync(
-        StoreClient client, CatalogVersions catalogs, CancellationToken cancellationToken)
+        StoreClient client, CatalogVersions catalogs, List<ShardId> silent, CancellationToken cancellationToken)
     {
-        List<(AdvisoryKey Key, AdvisoryQueue Queue)> locks = [];
         ClientTransaction reading = await client.BeginTransactionAsync(options: null, cancellationToken).ConfigureAwait(false);
         try
         {
             RowSnapshot snapshot = new(client.Context.Reads, reading.Start, OwnWrites.None);
             CatalogImage cluster = await catalogs.ReadAsync(new TransactionStore(reading, client), cancellationToken).ConfigureAwait(false);
-            SlotRange slots = cluster.Databases.All.Select(static each => SlotRange.Of(each.LockSlot ?? SystemTables.Slot))
-                .Aggregate(static (all, each) => all.Union(each));
-            foreach (TableStorage table in (TableStorage[])[s_locks, s_ofDatabases])
-            {
-                PlacedRange range = SystemTables.RangeOf(table.Table.Id, table.Table.Id);
-                range = table == s_locks ? range : range with { Slots = slots };
-                await foreach ((byte[] stored, byte[] value) in snapshot.ScanAsync(range, cancellationToken).ConfigureAwait(false))
-                {
-                    if (table == s_locks && stored.Length > s_keyBytesMax)
-                        continue;
-                    SqlValue[] row = table.Read(stored, value);
-                    AdvisoryKey key = new(row[1].Integer, row[0].Boolean) { Database = new(table == s_locks ? 0 : (uint)row[2].Integer) };
-                    if (NamespaceKey.SlotOf(stored) != SystemTables.Slot)
-                        key = key with { Slot = NamespaceKey.SlotOf(stored) };
-                    locks.Add((key, Read(key, value)));
-                }
-            }
-
-            return locks;
+            ShardMap map = client.Context.Router.Maps.Current!;
+            ShardRoute[] shards = [.. cluster.Databases.All.Select(each => map.Find(each.LockSlot ?? SystemTables.Slot)).Distinct()];
+            ShardRoute[] lost = await SilentShards.FindAsync(client.Context, shards, cancellationToken).ConfigureAwait(false);
+            silent.AddRange(lost.Select(static each => each.Shard));
+            return [.. (await Task.WhenAll(shards.Except(lost)
+                .Select(shard => ReadAsync(snapshot, s_ofDatabases, shard.Slots, cancellationToken))
+                .Prepend(ReadAsync(snapshot, s_locks, SlotRange.Of(SystemTables.Slot), cancellationToken))).ConfigureAwait(false))
+                .SelectMany(static locks => locks)];
         }
         finally
         {
             reading.Rollback();
         }
+    }
+
+    private static async Task<List<(AdvisoryKey Key, AdvisoryQueue Queue)>> ReadAsync(
+        RowSnapshot snapshot, TableStorage table, SlotRange slots, CancellationToken cancellationToken)
+    {
+        List<(AdvisoryKey Key, AdvisoryQueue Queue)> locks = [];
+        PlacedRange range = SystemTables.RangeOf(table.Table.Id, table.Table.Id) with { Slots = slots };
+        await foreach ((byte[] stored, byte[] value) in snapshot.ScanAsync(range, cancellationToken).ConfigureAwait(false))
+        {
+            if (table == s_locks && stored.Length > s_keyBytesMax)
+                continue;
+            SqlValue[] row = table.Read(stored, value);
+            AdvisoryKey key = new(row[1].Integer, row[0].Boolean) { Database = new(table == s_locks ? 0 : (uint)row[2].Integer) };
+            if (NamespaceKey.SlotOf(stored) != SystemTables.Slot)
+                key = key with { Slot = NamespaceKey.SlotOf(stored) };
+            locks.Add((key, Read(key, value)));
+        }
+
+        return locks;
     }
 
     private static AdvisoryQueue ToQueue(SqlValue[] row) => new(ToRequests(row[2]), ToRequests(row[3]));
