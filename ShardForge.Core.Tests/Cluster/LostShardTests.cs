@@ -1,6 +1,9 @@
 using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.Tables;
+using ShardForge.Sql.Session;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.SchemaChanges;
 
@@ -121,6 +124,20 @@ public sealed class LostShardTests
         await session.RunAsync("select pg_advisory_lock(13)");
         Assert.That(await session.RunAsync(
             "select count(*) from pg_locks join pg_stat_activity using (pid) where locktype = 'advisory' and objid = 13"), Is.EqualTo("1"));
+    }
+
+    [Test]
+    public async Task R274_The_rows_of_a_dropped_table_are_deleted()
+    {
+        await RunAsync(_whole, "create table dropped as select generate_series(1, 50) as id");
+        SqlEngine engine = _cluster[1].Node.Sql;
+        CatalogImage cluster = await engine.Catalogs.ReadLatestAsync(engine.Client, default);
+        PlacedRange rows = RowSnapshot.RowsOf(
+            engine.Catalogs.AllOf(cluster).SelectMany(static each => each.Tables).Single(static table => table.Name == "dropped"));
+        Assert.That(await engine.Client.ScanAsync(rows, new ScanOptions(), default).CountAsync(), Is.EqualTo(50));
+        await RunAsync(_whole, "drop table dropped");
+        await SqlCalls.UntilAsync(
+            async () => !await engine.Client.ScanAsync(rows, new ScanOptions(), default).AnyAsync(), "no row is left");
     }
 
     [Test]

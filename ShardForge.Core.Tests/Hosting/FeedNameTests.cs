@@ -218,9 +218,18 @@ public sealed class FeedNameTests
             await RunAsync(node, database, statement);
     }
 
-    // Version 0.5 has stored the position and the table's OID alone.
-    private static Task<byte[]?> ShortenNoteAsync(ShardForgeCluster node, bool isWanted) => new SystemNotes(node.Node.Client)
-        .ChangeAsync("consumer/shop/total", note => isWanted ? note![..(FeedPosition.Bytes + sizeof(uint))] : note, default);
+    // Version 0.5 has stored the position and the table's OID alone, in the slot of the note's hash.
+    private static async Task ShortenNoteAsync(ShardForgeCluster node, bool isWanted)
+    {
+        const string Name = "consumer/shop/total";
+        SystemNotes central = new(node.Node.Client) { Slot = Slot.OfCatalog };
+        byte[]? note = await central.ReadAsync(Name, default);
+        Assert.That(note, Is.Not.Null, "no other shard than the catalog's is needed for the position");
+        if (!isWanted)
+            return;
+        await central.ChangeAsync(Name, static _ => null, default);
+        await new SystemNotes(node.Node.Client).ChangeAsync(Name, _ => note![..(FeedPosition.Bytes + sizeof(uint))], default);
+    }
 
     private static async Task<string> RunAsync(ShardForgeCluster node, string database, string text)
     {

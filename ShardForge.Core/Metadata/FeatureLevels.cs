@@ -71,6 +71,9 @@ internal static class FeatureLevels
     /// <summary>Notifications that are stored in their database's shard, where no listener of version 0.6 looks (R276).</summary>
     public const int HomeNotifications = Release07;
 
+    /// <summary>The position of an elected consumer in the catalog's slot, where version 0.6 does not look (R156).</summary>
+    public const int CentralPositions = Release07;
+
     /// <summary>Five replicas of the catalog's shard, of which a planner of version 0.6 would remove two (R272).</summary>
     public const int CatalogReplicas = Release07;
 

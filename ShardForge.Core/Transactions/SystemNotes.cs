@@ -11,8 +11,12 @@ namespace ShardForge.Transactions;
 /// <param name="changeOptions">The options of the transactions that change a note, or null for the defaults.</param>
 internal sealed class SystemNotes(StoreClient client, TransactionOptions? changeOptions = null)
 {
+    /// <summary>The slot of the notes, or null for the hash of each name. The catalog's keeps them out of lost shards (R274).</summary>
+    public Slot? Slot { get; init; }
+
     public async Task<byte[]?> ReadAsync(string name, CancellationToken cancellationToken) => await client.RunInTransactionAsync(
-        (transaction, token) => transaction.GetAsync(KeyOf(name), token).AsTask(), options: null, cancellationToken).ConfigureAwait(false);
+        (transaction, token) => transaction.GetAsync(KeyOf(name, Slot), token).AsTask(), options: null, cancellationToken)
+        .ConfigureAwait(false);
 
     /// <summary>Atomically changes a note.</summary>
     /// <param name="name">The note's name.</param>
@@ -23,7 +27,7 @@ internal sealed class SystemNotes(StoreClient client, TransactionOptions? change
         client.RunInTransactionAsync(
         async (transaction, token) =>
         {
-            byte[] key = KeyOf(name);
+            byte[] key = KeyOf(name, Slot);
             byte[]? before = (await transaction.GetForUpdateAsync([key], token).ConfigureAwait(false))[0], after = change(before);
             if (!ReferenceEquals(before, after))
                 transaction.Put(key, after is null ? null : (ReadOnlyMemory<byte>?)after);
@@ -32,9 +36,9 @@ internal sealed class SystemNotes(StoreClient client, TransactionOptions? change
         changeOptions, cancellationToken);
 
     /// <summary>Returns a note's key. A zero byte follows the name, so that no note's key is a prefix of another's.</summary>
-    public static byte[] KeyOf(string name)
+    public static byte[] KeyOf(string name, Slot? slot = null)
     {
         byte[] bytes = Encoding.UTF8.GetBytes(name + "\0");
-        return NamespaceKey.Create(KeyNamespace.System, bytes, new Slot((ushort)(XxHash3.HashToUInt64(bytes) >> 48)));
+        return NamespaceKey.Create(KeyNamespace.System, bytes, slot ?? new Slot((ushort)(XxHash3.HashToUInt64(bytes) >> 48)));
     }
 }

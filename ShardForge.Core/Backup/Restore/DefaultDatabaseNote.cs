@@ -13,7 +13,7 @@ internal sealed class DefaultDatabaseNote(StoreClient client)
 {
     private const string Name = "default-database";
 
-    private readonly SystemNotes _notes = new(client);
+    private readonly SystemNotes _notes = new(client) { Slot = Slot.OfCatalog };
 
     /// <returns>Null if nothing is recorded.</returns>
     public async Task<bool?> ReadIsOldAsync(CancellationToken cancellationToken) =>

@@ -128,7 +128,7 @@ internal sealed class DatabaseSetup(ShardForgeCluster node, CancellationToken ca
         }
         catch (ShardForgeException error) when (error is not ConfigurationException)
         {
-            // A full disk or a lost shard must not keep the application from its other data. The next start tries again.
+            // A full disk must not keep the application from its other data. The next start tries again.
         }
     }
 
@@ -138,7 +138,7 @@ internal sealed class DatabaseSetup(ShardForgeCluster node, CancellationToken ca
             return;
         try
         {
-            SystemNotes notes = new(node.Node.Client);
+            SystemNotes notes = new(node.Node.Client) { Slot = Slot.OfCatalog };
             string noted = Encoding.UTF8.GetString(await notes.ReadAsync(source.NoteName, cancellationToken).ConfigureAwait(false) ?? []);
             string present = source.Login.Describe();
             if (noted == present)

@@ -2,6 +2,7 @@ using System.Data.Common;
 using System.Transactions;
 using Microsoft.Extensions.DependencyInjection;
 using ShardForge.Common;
+using ShardForge.Metadata;
 using ShardForge.Node.Services;
 using ShardForge.Sql;
 using ShardForge.Transactions;
@@ -13,7 +14,7 @@ internal sealed record LeaderConsumerName(string Name);
 
 /// <summary>Runs a consumer on the elected copy, with its position in the same transaction as its effects (R156).</summary>
 /// <remarks><code>
-/// note "consumer/{database}/{name}"  a TablePosition
+/// note "consumer/{database}/{name}"  a TablePosition; in the catalog's slot, or below feature level 8 in that of its hash
 /// </code>
 /// A transaction locks the note first, and goes on only if it has the position from which its set continues. So an attempt whose outcome
 /// was unknown is never applied twice. Notes are in no backup, so a consumer starts with a reset in a cluster that was restored.
@@ -26,6 +27,7 @@ internal sealed class LeaderConsumerService(IServiceProvider provider, ConsumerR
     private static readonly Backoff s_retries = new(TimeSpan.FromMilliseconds(5), TimeSpan.FromMilliseconds(500));
     private static readonly TimeSpan s_idleStoreMax = TimeSpan.FromSeconds(10);
 
+    private byte[] _key = [];
     private byte[]? _stored;
 
     protected override int BatchSize => registration.Options.BatchSize;
@@ -41,8 +43,26 @@ internal sealed class LeaderConsumerService(IServiceProvider provider, ConsumerR
                 "This process has taken over a shared directory before its consumer started. Remove Enlist = false, and restart it.");
         }
 
-        _stored = await new SystemNotes(Node.Node.Client).ReadAsync(NoteName, ended).ConfigureAwait(false);
+        (_key, _stored) = await Node.Node.Client.RunInTransactionAsync(FindNoteAsync, options: null, ended).ConfigureAwait(false);
         await FollowAsync(TablePosition.Read(_stored), entry, ended).ConfigureAwait(false);
+    }
+
+    // The new place is read at any level, because another copy may have seen the level rise before this one.
+    private async Task<(byte[] Key, byte[]? Note)> FindNoteAsync(ClientTransaction transaction, CancellationToken cancellationToken)
+    {
+        byte[] central = SystemNotes.KeyOf(NoteName, Slot.OfCatalog), hashed = SystemNotes.KeyOf(NoteName);
+        if (await transaction.GetAsync(central, cancellationToken).ConfigureAwait(false) is { } moved)
+            return (central, moved);
+        byte[]? note = await transaction.GetAsync(hashed, cancellationToken).ConfigureAwait(false);
+        if (!Node.Node.Client.Context.Features.IsAgreed(FeatureLevels.CentralPositions))
+            return (hashed, note);
+        if (note is not null)
+        {
+            transaction.PutOwned(hashed, null);
+            transaction.PutOwned(central, note);
+        }
+
+        return (central, note);
     }
 
     protected override async Task HandleAsync(TableChangeSet set, ServiceEntry entry, CancellationToken ended)
@@ -118,13 +138,12 @@ internal sealed class LeaderConsumerService(IServiceProvider provider, ConsumerR
         Node.Ambient.ScopeOf(ambient).Enlist().UseAsync(
             async transaction =>
             {
-                byte[] key = SystemNotes.KeyOf(NoteName);
-                byte[]? present = (await transaction.Inner.GetForUpdateAsync([key], ended).ConfigureAwait(false))[0];
+                byte[]? present = (await transaction.Inner.GetForUpdateAsync([_key], ended).ConfigureAwait(false))[0];
                 if (present.AsSpan().SequenceEqual(note))
                     return false;
                 if (!present.AsSpan().SequenceEqual(_stored))
                     throw new LeadershipLostException("Another copy has moved the consumer's position. Nothing was written.");
-                transaction.Inner.Put(key, note);
+                transaction.Inner.Put(_key, note);
                 return true;
             },
             ended);

@@ -12,11 +12,12 @@ internal static class HistoryLimits
     public const long WatchLagMilliseconds = 5_000;
 
     /// <summary>Lets the history limit of every shard rise to <paramref name="limit"/>, as far as the holds allow (R28, R54).</summary>
-    public static Task RaiseAsync(TransactionContext context, Timestamp now, Timestamp limit, Deadline deadline)
+    public static Task RaiseAsync(TransactionContext context, Timestamp now, Timestamp limit, Deadline deadline,
+        ShardRoute[]? leftOut = null)
     {
         HeldHistory held = context.Holds?.Limit(now, ref limit) ?? default;
         List<Task> raising = [];
-        foreach (ShardRoute shard in context.Router.Maps.Current?.Shards ?? [])
+        foreach (ShardRoute shard in ShardsExcept(context, leftOut))
         {
             TransactionRequest request = new()
             {
@@ -37,14 +38,15 @@ internal static class HistoryLimits
     /// drop. Open snapshots and holds still delay it.
     /// </remarks>
     /// <returns>False if a shard still keeps history from before that timestamp, or has just split.</returns>
-    public static async Task<bool> TryEraseAsync(TransactionContext context, ReadOnlyMemory<byte> prefix, Timestamp droppedAt)
+    public static async Task<bool> TryEraseAsync(
+        TransactionContext context, ReadOnlyMemory<byte> prefix, Timestamp droppedAt, ShardRoute[]? leftOut = null)
     {
         if (context.IsAnyDiskFull())
         {
             using Deadline deadline = context.StartBackground();
             Timestamp now = await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
             if (now.Milliseconds - droppedAt.Milliseconds >= WatchLagMilliseconds && context.OldestSnapshotInCluster() >= droppedAt)
-                await RaiseAsync(context, now, droppedAt, deadline).ConfigureAwait(false);
+                await RaiseAsync(context, now, droppedAt, deadline, leftOut).ConfigureAwait(false);
         }
 
         TransactionRequest request = new()
@@ -56,7 +58,7 @@ internal static class HistoryLimits
         };
         try
         {
-            foreach (ShardRoute shard in context.Router.Maps.Current!.Shards)
+            foreach (ShardRoute shard in ShardsExcept(context, leftOut))
             {
                 using Deadline deadline = context.StartBackground();
                 ShardResponse response = await context.Router.ReadAsync(request, (_, map) => map.Find(shard.Shard, shard.Epoch), deadline)
@@ -72,4 +74,7 @@ internal static class HistoryLimits
 
         return true;
     }
+
+    private static IEnumerable<ShardRoute> ShardsExcept(TransactionContext context, ShardRoute[]? leftOut) =>
+        (context.Router.Maps.Current?.Shards ?? []).Where(shard => leftOut?.Any(each => each.Shard == shard.Shard) != true);
 }

@@ -1,6 +1,9 @@
 using System.Buffers;
+using System.Collections.Immutable;
 using ShardForge.Common;
 using ShardForge.Metadata.History;
+using ShardForge.Replication;
+using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Encodings;
@@ -24,6 +27,7 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// the tombstones, because a restore copies only the ranges that its catalog names.</para>
 /// <para>A backup chain would keep the tombstones of a small range, and so its keys, until its next backup. So that range is erased too,
 /// but together with all others of the same hour, because each erasure makes the shards rewrite some SSTables.</para>
+/// <para>While a shard is lost, first sweeps and erasures leave it out, and are repeated when it is back (R274).</para>
 /// </remarks>
 internal sealed class DroppedRangeSweeper(SchemaChangeService service)
 {
@@ -42,6 +46,9 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     private readonly StoreClient _client = service.Client;
     private TaskCompletionSource _woken = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private volatile bool _isWanted;
+
+    // The erasures that are done in all shards except lost ones.
+    private ImmutableHashSet<byte[]> _partlyErased = ImmutableHashSet.Create<byte[]>(KeyComparer.Instance);
 
     /// <summary>Returns the key of the note that is due immediately. The note's value is the prefix.</summary>
     public static byte[] NoteOf(byte[] prefix) => NoteOf(prefix, dueMilliseconds: 0);
@@ -80,7 +87,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             if (!_isWanted && !service.LeadsCatalogShard)
                 return;
             _isWanted = false;
-            await SweepAsync((await _client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Milliseconds, stopping)
+            await SweepAsync((await _client.TakeTimestampAsync(stopping).ConfigureAwait(false)).Milliseconds, stopping, skipsLost: true)
                 .ConfigureAwait(false);
         }
         finally
@@ -91,15 +98,17 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     }
 
     /// <summary>Deletes the ranges whose notes are due at the given cluster time, and returns how many there were.</summary>
-    public async Task<int> SweepAsync(long nowMilliseconds, CancellationToken cancellationToken)
+    public async Task<int> SweepAsync(long nowMilliseconds, CancellationToken cancellationToken, bool skipsLost = false)
     {
         List<KeyValuePair<byte[], byte[]>> notes =
             await ReadAsync(TableIndex.PrimaryId, nowMilliseconds, cancellationToken).ConfigureAwait(false);
+        ShardRoute[] lost = skipsLost && notes.Count > 0 ? await FindLostAsync(cancellationToken).ConfigureAwait(false) : [];
+        notes.RemoveAll(note => lost.Length > 0 && !note.Key.AsSpan().SequenceEqual(NoteOf(note.Value)));
         if (notes.Count == 0)
             return 0;
         await ThreadPoolYield.OffLoop();
         foreach (KeyValuePair<byte[], byte[]>[] some in notes.Chunk(_client.Context.IsAnyDiskFull() ? 1 : NotesPerCommit))
-            await SweepAsync(some, nowMilliseconds, cancellationToken).ConfigureAwait(false);
+            await SweepAsync(some, nowMilliseconds, lost, cancellationToken).ConfigureAwait(false);
         Wake();
         return notes.Count;
     }
@@ -122,7 +131,8 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     }
 
     // A dropped database leaves many small ranges, which share their deletes and one commit.
-    private async Task SweepAsync(KeyValuePair<byte[], byte[]>[] notes, long nowMilliseconds, CancellationToken cancellationToken)
+    private async Task SweepAsync(
+        KeyValuePair<byte[], byte[]>[] notes, long nowMilliseconds, ShardRoute[] lost, CancellationToken cancellationToken)
     {
         SortedSet<byte[]> keys = new(ByteOrder.Instance);
         List<StoredEntry> writes = [];
@@ -130,7 +140,9 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         foreach ((byte[] note, byte[] prefix) in notes)
         {
             writes.Add(new(note, null));
-            long? bytes = await TryDeleteAsync(prefix, keys, cancellationToken).ConfigureAwait(false);
+            if (lost.Length > 0)
+                writes.Add(new(NoteOf(prefix, dueMilliseconds: 1), prefix));
+            long? bytes = await TryDeleteAsync(prefix, keys, lost, cancellationToken).ConfigureAwait(false);
             if (bytes is null)
             {
                 Timestamp now = await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
@@ -144,7 +156,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             if (note.AsSpan().SequenceEqual(NoteOf(prefix)))
                 writes.Add(new(NoteOf(prefix, nowMilliseconds + (long)s_secondSweepAfter.TotalMilliseconds), prefix));
             else if (TableEpoch.PrefixOfEpochs(prefix) is { } epochs)
-                await TryDeleteAsync(epochs, keys, cancellationToken).ConfigureAwait(false);
+                await TryDeleteAsync(epochs, keys, lost, cancellationToken).ConfigureAwait(false);
         }
 
         await FlushAsync(keys, cancellationToken).ConfigureAwait(false);
@@ -179,13 +191,21 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         TransactionContext context = _client.Context;
         if (context.OldestSnapshotInCluster().IsZero)
             return;
+        ShardRoute[]? lost = null;
         foreach ((byte[] key, byte[] prefix) in await ReadAsync(ErasuresId, long.MaxValue, cancellationToken).ConfigureAwait(false))
         {
             await ThreadPoolYield.OffLoop();
+            lost ??= await FindLostAsync(cancellationToken).ConfigureAwait(false);
+            if (lost.Length > 0 && _partlyErased.Contains(key))
+                continue;
 
             // The erasures are ordered by timestamp, so the later ones have to wait too.
-            if (!await HistoryLimits.TryEraseAsync(context, RowSnapshot.RangeOf(prefix).Keys.Start, TimestampOf(key)).ConfigureAwait(false))
+            if (!await HistoryLimits.TryEraseAsync(context, RowSnapshot.RangeOf(prefix).Keys.Start, TimestampOf(key), lost)
+                .ConfigureAwait(false))
                 return;
+            _partlyErased = lost.Length > 0 ? _partlyErased.Add(key) : _partlyErased.Clear();
+            if (lost.Length > 0)
+                continue;
             await _client.RunSystemTransactionAsync(
                 (transaction, _) =>
                 {
@@ -207,17 +227,16 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
 
     /// <summary>Deletes the keys of a range. The last ones stay in <paramref name="keys"/>, which the caller flushes.</summary>
     /// <returns>The bytes deleted, or null if the range has turned out to be large, so that the rest of it is to be erased.</returns>
-    private async Task<long?> TryDeleteAsync(byte[] prefix, SortedSet<byte[]> keys, CancellationToken cancellationToken)
+    private async Task<long?> TryDeleteAsync(byte[] prefix, SortedSet<byte[]> keys, ShardRoute[] lost, CancellationToken cancellationToken)
     {
         TransactionContext context = _client.Context;
         long bytes = 0, bytesMax = FindBytesMax();
         bool isMeasured = false;
-        await foreach ((byte[] key, byte[] value) in _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken)
-            .ConfigureAwait(false))
+        await foreach ((byte[] key, byte[] value) in ScanAsync(prefix, lost, cancellationToken).ConfigureAwait(false))
         {
             bool isBatchFull = keys.Count + 1 >= KeysAtOnce;
             if ((bytes += key.Length + value.Length) > bytesMax
-                || (isBatchFull && !isMeasured && await IsLargerAsync(prefix, bytesMax, cancellationToken).ConfigureAwait(false)))
+                || (isBatchFull && !isMeasured && await IsLargerAsync(prefix, bytesMax, lost, cancellationToken).ConfigureAwait(false)))
             {
                 keys.RemoveWhere(each => NamespaceKey.BytesOf(each).StartsWith(prefix));
                 return null;
@@ -237,12 +256,23 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     }
 
     // Reading ahead costs far less than tombstones for keys that are erased anyway.
-    private ValueTask<bool> IsLargerAsync(byte[] prefix, long bytesMax, CancellationToken cancellationToken)
+    private ValueTask<bool> IsLargerAsync(byte[] prefix, long bytesMax, ShardRoute[] lost, CancellationToken cancellationToken)
     {
         long bytes = 0;
-        return _client.ScanAsync(RowSnapshot.RangeOf(prefix), new ScanOptions(), cancellationToken)
+        return ScanAsync(prefix, lost, cancellationToken)
             .AnyAsync(entry => (bytes += entry.Key.Length + entry.Value.Length) > bytesMax, cancellationToken);
     }
+
+    private IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(byte[] prefix, ShardRoute[] lost, CancellationToken cancellationToken)
+    {
+        IEnumerable<SlotRange> parts = lost.Length == 0 ? [SlotRange.All] : _client.Context.Router.Maps.Current!.Shards
+            .Where(shard => !Array.Exists(lost, each => each.Shard == shard.Shard)).Select(static shard => shard.Slots);
+        return parts.ToAsyncEnumerable().SelectMany(
+            slots => _client.ScanAsync(RowSnapshot.RangeOf(prefix) with { Slots = slots }, new ScanOptions(), cancellationToken));
+    }
+
+    private ValueTask<ShardRoute[]> FindLostAsync(CancellationToken cancellationToken) =>
+        SilentShards.FindAsync(_client.Context, _client.Context.Router.Maps.Current!.Shards, cancellationToken);
 
     private static byte[] NoteOf(byte[] prefix, long dueMilliseconds) => KeyOf(TableIndex.PrimaryId, dueMilliseconds, prefix);
 
