@@ -34,8 +34,8 @@ namespace ShardForge.Sql.Rows.CatalogStore;
 /// 85 to 88        databases         see DatabaseTables, AdvisoryRows
 /// 95 to 97        transaction ids   see TransactionIdRows
 /// </code>
-/// Everything except epochs, row traces, and the sequence values and advisory locks of colocated databases is in one slot. A change to the
-/// catalog alone is therefore one log entry in one shard, and a node loads tables 1 to 9 with a single scan.
+/// Everything except epochs, row traces, and the sequence values, advisory locks and notifications of colocated databases is in one slot.
+/// A change to the catalog alone is therefore one log entry in one shard, and a node loads tables 1 to 9 with a single scan.
 /// </remarks>
 internal static class SystemTables
 {
