@@ -1,5 +1,4 @@
 using System.Collections.Concurrent;
-using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 
@@ -13,7 +12,7 @@ internal sealed class NotificationFeeds(StoreClient client)
 
     /// <summary>Returns the feed for a new listener whose database has this <see cref="Catalog.DatabaseEntry.LockSlot"/>.</summary>
     public NotificationFeed For(Slot? slot) => _feeds.GetOrAdd(
-        slot is { } own ? client.Context.Router.Maps.Current!.Find(own).Slots : SlotRange.Of(SystemTables.Slot),
+        client.Context.Router.Maps.Current!.Find(NotificationRows.SlotOf(slot)).Slots,
         static (slots, client) => new NotificationFeed(client, NotificationRows.RangesOf(slots)), client);
 
     /// <inheritdoc cref="NotificationFeed.WaitForDeliveryAsync"/>

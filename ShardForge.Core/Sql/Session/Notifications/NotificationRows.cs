@@ -12,7 +12,7 @@ namespace ShardForge.Sql.Session.Notifications;
 /// <remarks><code>
 /// 61 notifications   (transaction, number)   process id, channel, payload, database (null for the default one)
 /// </code>
-/// Keys are never used twice, so senders do not conflict. The rows are in the slot of their database's advisory locks, so a
+/// Keys are never used twice, so senders do not conflict. The rows are in a fixed slot of their database's first home, so a
 /// commit that writes a colocated table and notifies is one log entry (R276).
 /// </remarks>
 internal static class NotificationRows
@@ -26,6 +26,10 @@ internal static class NotificationRows
 
     private static readonly PlacedRange s_ofCatalog = SystemTables.RangeOf(s_table.Id, s_table.Id);
 
+    /// <summary>Returns a database's slot. Those whose locks are with the catalog share the first slot of the default database.</summary>
+    public static Slot SlotOf(Slot? lockSlot) =>
+        lockSlot ?? new Slot((ushort)(((SystemTables.Slot.Value / ClientTransaction.FenceSlots) + 1) * ClientTransaction.FenceSlots));
+
     /// <summary>Returns the ranges with the rows of the databases in some slots.</summary>
     /// <remarks>That includes the catalog's slot, where all senders write who have not seen feature level 8 yet.</remarks>
     public static PlacedRange[] RangesOf(SlotRange slots) =>
@@ -34,8 +38,7 @@ internal static class NotificationRows
     /// <summary>Writes a transaction's notifications. Duplicates are sent once, at the position of the first.</summary>
     public static void Write(TransactionStore store, Slot? lockSlot, IEnumerable<ShardForgeNotification> notifications)
     {
-        Slot slot = lockSlot is { } own
-            && store.Client.Context.Features.IsAgreed(FeatureLevels.HomeNotifications) ? own : SystemTables.Slot;
+        Slot slot = store.Client.Context.Features.IsAgreed(FeatureLevels.HomeNotifications) ? SlotOf(lockSlot) : SystemTables.Slot;
         SqlValue transaction = SqlValue.From(store.NextRowId());
         long number = 0;
         foreach (ShardForgeNotification each in notifications.DistinctBy(static each => (each.Channel, each.Payload)))
