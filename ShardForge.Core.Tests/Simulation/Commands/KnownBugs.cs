@@ -8,6 +8,7 @@ using ShardForge.Node.Membership;
 using ShardForge.Replication;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.RowLocks;
 using ShardForge.Replication.Writes;
 using ShardForge.Routing;
 using ShardForge.Sql.Rows.Locks;
@@ -31,6 +32,8 @@ internal static class KnownBugs
         ["R47FenceInOneRound"] = [nameof(FenceInAnyShard)],
         ["R101LeaseAtCommit"] = [nameof(IgnoreEndedLease)],
         ["R115LateWrites"] = [nameof(ForgetAbandonedWrite)],
+        ["R292KeptAfterRecall"] = [nameof(KeepStandingLocks)],
+        ["R292UsersForgotten"] = [nameof(ForgetUsersOfStandingLocks)],
         ["UnconfirmedLeader"] = [nameof(TrustAnyRound)],
         ["DeadlockInOldQueue"] = [nameof(KeepEveryEdge), nameof(KeepOldEdges)],
         ["DeadlockWhileSettling"] = [nameof(HideSettling), nameof(KeepEdgesToSettling)],
@@ -154,6 +157,18 @@ internal static class KnownBugs
     /// <summary>A node that restarts forgets how long the logs of its peers were, and accepts a snapshot of one (R38).</summary>
     [Hook(typeof(MembershipPolicy), nameof(MembershipPolicy.Recall))]
     public static void ForgetLogEnd(object policy, object run)
+    {
+    }
+
+    /// <summary>A node goes on using a standing lock that the leader has recalled (R292).</summary>
+    [Hook(typeof(StandingLocks), "GiveUpLocked")]
+    public static void KeepStandingLocks(object locks, SlotRange slots)
+    {
+    }
+
+    /// <summary>A recall does not give the transactions that have used a standing lock their own (R292).</summary>
+    [Hook(typeof(RowLockTable), "PassStandingLocked")]
+    public static void ForgetUsersOfStandingLocks(object table, IReadOnlyList<ReportedRowLock> locks)
     {
     }
 
