@@ -62,6 +62,9 @@ internal static class FeatureLevels
     /// <summary>Records and outcome keys of large transactions that name the slots which they have reached (R123).</summary>
     public const int StagedReach = Release07;
 
+    /// <summary>An answer of the oracle that asks for a pause before the next request (R02).</summary>
+    public const int PacedTimestamps = Release07;
+
     /// <summary>An epoch of a table that is written only in the table's home (R47).</summary>
     public const int HomeEpochs = Release07;
 

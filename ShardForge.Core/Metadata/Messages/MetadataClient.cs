@@ -48,6 +48,8 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
 
     public LockLeases Leases => Volatile.Read(ref _leases);
 
+    public TimeSpan Rest { get; private set; }
+
     public bool AreSpaced => known.Current?.FeatureLevel >= FeatureLevels.SpacedCommits;
 
     /// <summary>The node that leads the metadata group as far as this node knows, or null.</summary>
@@ -110,7 +112,7 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
     {
         if (!_givesTimestamps)
             return null;
-        oldestOpenSnapshot = forwarded.With(oldestOpenSnapshot);
+        (oldestOpenSnapshot, Rest) = (forwarded.With(oldestOpenSnapshot), default);
         if (Replica is { } replica && replica.TryGetServingTerm(out Term _))
         {
             Timestamp? first = await AskOracleHereAsync(
@@ -123,6 +125,7 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
         if (await AskLeaderAsync(request, cancellationToken).ConfigureAwait(false) is not TimestampsAnswer answer)
             return null;
         Adopt(answer.Leases);
+        Rest = TimeSpan.FromMilliseconds(answer.PauseMilliseconds);
         return answer.First;
     }
 

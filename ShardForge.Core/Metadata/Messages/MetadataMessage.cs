@@ -20,6 +20,7 @@ namespace ShardForge.Metadata.Messages;
 ///   4 not leader   | node id string, empty: not known |             nothing was done
 ///   5 unknown      |                                                the command may or may not be applied
 ///   6 not known    |                                                a kind or version of a newer build (R42)
+///   7 paced        | first timestamp | pause, ms | lock leases, as in 1 |
 /// </code>
 /// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. The frame carries the checksum. Every kind
 /// has only version 1.
@@ -44,6 +45,7 @@ internal abstract record MetadataMessage
         NotLeader = 4,
         Unknown = 5,
         NotKnown = 6,
+        Paced = 7,
     }
 
     public byte[] Encode()
@@ -63,7 +65,10 @@ internal abstract record MetadataMessage
                 Request(request.IsForwarded ? RequestKind.PassedOn : RequestKind.Propose).Bytes(request.Command.Encode());
                 break;
             case TimestampsAnswer answer:
-                Answer(AnswerKind.Timestamps).Number(answer.First.Value);
+                if (answer.PauseMilliseconds == 0)
+                    Answer(AnswerKind.Timestamps).Number(answer.First.Value);
+                else
+                    Answer(AnswerKind.Paced).Number(answer.First.Value).Number(answer.PauseMilliseconds);
                 if (answer.Leases is not null)
                     LockLeasesCodec.Write(writer, answer.Leases);
                 break;
@@ -138,8 +143,9 @@ internal abstract record MetadataMessage
             return null;
         MetadataMessage? answer = kind switch
         {
-            AnswerKind.Timestamps => new TimestampsAnswer(new Timestamp(reader.Number()))
+            AnswerKind.Timestamps or AnswerKind.Paced => new TimestampsAnswer(new Timestamp(reader.Number()))
             {
+                PauseMilliseconds = kind == AnswerKind.Paced ? reader.Int32() : 0,
                 Leases = reader.IsAtEnd ? null : LockLeasesCodec.Read(ref reader),
             },
             AnswerKind.State => new StateAnswer(reader.Flag() ? ClusterStateCodec.Read(ref reader) : null),
@@ -177,6 +183,9 @@ internal sealed record TimestampsAnswer(Timestamp First) : MetadataMessage
 {
     /// <summary>The lock leases, read after the timestamps were issued, or null if the request knows them (R101).</summary>
     public LockLeases? Leases { get; init; }
+
+    /// <summary>How long the node is to wait before its next request. It needs <see cref="FeatureLevels.PacedTimestamps"/>.</summary>
+    public int PauseMilliseconds { get; init; }
 }
 
 internal sealed record StateAnswer(ClusterState? State) : MetadataMessage;

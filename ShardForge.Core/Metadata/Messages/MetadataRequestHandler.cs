@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.History;
 using ShardForge.Metadata.Timestamps;
@@ -17,6 +18,8 @@ internal sealed class MetadataRequestHandler(
     private static readonly TimeSpan s_stateWaitMax = TimeSpan.FromSeconds(5);
 
     private const int TimestampsPerRequestMax = 65_536;
+
+    private readonly OraclePace _pace = new(Environment.ProcessorCount);
 
     /// <summary>Handles a request of <see cref="Network.PeerService.Metadata"/>.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
@@ -42,7 +45,15 @@ internal sealed class MetadataRequestHandler(
         Timestamp? first = await MetadataClient.AskOracleHereAsync(
             replica, from, request.Count, request.OldestOpenSnapshot, request.IsForwarded, cancellationToken).ConfigureAwait(false);
         if (first is { } timestamp)
-            return new TimestampsAnswer(timestamp) { Leases = replica.Leases.Version > request.KnownLeases ? replica.Leases : null };
+        {
+            return new TimestampsAnswer(timestamp)
+            {
+                Leases = replica.Leases.Version > request.KnownLeases ? replica.Leases : null,
+                PauseMilliseconds = known.Current is { FeatureLevel: >= FeatureLevels.PacedTimestamps } state
+                    ? _pace.Book(Stopwatch.GetElapsedTime(0), state.Nodes.Count) : 0,
+            };
+        }
+
         if (!request.IsForwarded && replica.LeaderNode is { } leader && MayForward(from, leader))
         {
             if (!request.OldestOpenSnapshot.IsZero)

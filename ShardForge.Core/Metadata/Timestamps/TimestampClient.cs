@@ -179,8 +179,10 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
                     batch[i].Answered.TrySetResult(new(timestamp.Value + (ulong)(i * step)));
                 batch.Clear();
 
-                // Yield to the callers queued in the thread pool, so that the next request serves them all.
-                if (isBusy)
+                // Callers collect during a rest, or a yield to those in the thread pool. The next batch is taken afterwards (R02).
+                if (_sender.Rest is { Ticks: > 0 } rest)
+                    await Task.Delay(rest, LoopTime.Exact(TimeProvider.System), CancellationToken.None).ConfigureAwait(false);
+                else if (isBusy)
                     await ThreadPoolYield.Briefly();
             }
         }
@@ -244,6 +246,9 @@ internal interface ITimestampSender
 
     /// <inheritdoc cref="ITimestampSource.AreSpaced"/>
     bool AreSpaced => false;
+
+    /// <summary>The pause before the next request, for which the last answer has asked; see <see cref="OraclePace"/>.</summary>
+    TimeSpan Rest => default;
 
     /// <summary>Gets a fresh timestamp if the oracle is on this node and can issue one without waiting.</summary>
     bool TryNext(out Timestamp timestamp);
