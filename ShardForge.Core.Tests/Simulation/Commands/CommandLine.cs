@@ -65,6 +65,9 @@ internal static class CommandLine
 
     private static readonly Option<double?> s_bugCpu = new("--bug-seconds") { Description = "The CPU time that each bug gets." };
 
+    private static readonly Option<int> s_port =
+        new("--port") { Description = "The first of the three nodes' ports.", DefaultValueFactory = static _ => World.PeerPort };
+
     public static int Run(string[] arguments) => new RootCommand("Runs whole clusters under faults, in virtual time.")
     {
         Command("run", "Runs seeds.", [s_bug], static given =>
@@ -76,6 +79,8 @@ internal static class CommandLine
             Hunt(given, Mutants.Locate(given.GetValue(s_bug)?.Split(',') ?? KnownBugs.Names), 600)),
         Command(new("scale", "Measures the work of each node, with a CPU for each.") { s_seeds, s_trace }, ScalingCommand.Options,
             static given => ScalingCommand.Run(given, given.GetValue(s_seeds)!, given.GetValue(s_trace))),
+        Command(new("calibrate", "Compares the model of 'scale' with three real processes.") { s_seeds }, [s_port],
+            static given => Calibration.Run(given.GetValue(s_port), given.GetValue(s_seeds)![0])),
     }.Parse(arguments).Invoke();
 
     private static Command Command(string name, string description, Option[] own, Func<ParseResult, int> run) => Command(

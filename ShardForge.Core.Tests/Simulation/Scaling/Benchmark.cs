@@ -33,7 +33,13 @@ internal sealed record Benchmark
     public int Settle { get; init; }
 
     /// <summary>The databases for each node of <see cref="Way.Tenants"/>.</summary>
-    public int Databases { get; init; }
+    public int Databases { get; init; } = 6;
+
+    /// <summary>The name of the one database of the other ways.</summary>
+    public string Database { get; init; } = "shop";
+
+    /// <summary>The orders that run at once, for each node. Four times as many calls on keys do.</summary>
+    public int Clients { get; init; } = 8;
 
     /// <summary>The statement that creates the one database, or null for that of the way.</summary>
     public string? Create { get; init; }
@@ -45,6 +51,10 @@ internal sealed record Benchmark
     public int Profile { get; init; }
 
     public double[] Prices { get; init; } = [.. Cpu.UsualPrices];
+
+    public int CallsOfNode => Clients * (Way == Way.Keys ? 4 : 1);
+
+    public bool RunsAtLeader => Way is Way.Tenants or Way.Placed;
 
     public override string ToString() => $"{Way} on {Nodes} nodes";
 }

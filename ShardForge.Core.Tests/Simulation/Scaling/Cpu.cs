@@ -45,7 +45,7 @@ internal sealed unsafe class Cpu
     private double _nanoseconds;
 
     /// <summary>The nanoseconds of each <see cref="Effort"/>, as calibrated against real processes.</summary>
-    public static IReadOnlyList<double> UsualPrices { get; } = [0.4, 500, 4_000, 9_000, 4_000, 1, 30_000];
+    public static IReadOnlyList<double> UsualPrices { get; } = [1, 1_000, 8_000, 20_000, 8_000, 2, 80_000];
 
     /// <summary>The prices of the running benchmark, or null in any other run.</summary>
     public static double[]? Prices { get; set; }

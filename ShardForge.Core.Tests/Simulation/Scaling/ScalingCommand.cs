@@ -29,6 +29,9 @@ internal static class ScalingCommand
     private static readonly Option<int> s_databases =
         new("--databases") { Description = "The tenants' databases for each node.", DefaultValueFactory = static _ => 6 };
 
+    private static readonly Option<int> s_clients =
+        new("--clients") { Description = "The orders that run at once, for each node.", DefaultValueFactory = static _ => 8 };
+
     private static readonly Option<double[]> s_prices = new("--prices")
     {
         Description = $"The nanoseconds of each of these: {string.Join(", ", Enum.GetNames<Effort>())}.",
@@ -45,7 +48,8 @@ internal static class ScalingCommand
     private static readonly Option<double> s_floor =
         new("--floor") { Description = "Fails if a size gains less than this share of the ideal over the first, such as 0.5." };
 
-    public static Option[] Options => [s_ways, s_nodes, s_settle, s_databases, s_shards, s_create, s_alter, s_profile, s_prices, s_floor];
+    public static Option[] Options =>
+        [s_ways, s_nodes, s_clients, s_settle, s_databases, s_shards, s_create, s_alter, s_profile, s_prices, s_floor];
 
     public static int Run(ParseResult given, int[] seeds, bool keepsTrace)
     {
@@ -83,6 +87,7 @@ internal static class ScalingCommand
     {
         Way = way,
         Nodes = nodes,
+        Clients = given.GetValue(s_clients),
         Shards = given.GetValue(s_shards),
         Settle = given.GetValue(s_settle),
         Databases = given.GetValue(s_databases),

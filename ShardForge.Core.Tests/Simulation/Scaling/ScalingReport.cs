@@ -9,7 +9,7 @@ namespace ShardForge.Tests.Simulation;
 internal sealed class ScalingReport(Benchmark benchmark, string[] nodes, int shards)
 {
     /// <summary>The figures of a <see cref="RunResult"/>. The first two are microseconds for a transaction.</summary>
-    public const string Busiest = "busiest", Total = "total", Text = "text";
+    public const string Busiest = "busiest", Total = "total", Efforts = "efforts", Text = "text";
 
     private const double ShownMessagesMin = 0.005;
 
@@ -40,6 +40,8 @@ internal sealed class ScalingReport(Benchmark benchmark, string[] nodes, int sha
         Describe("median", ranks[ranks.Length / 2], idle, idleSeconds);
         Report.Figure(Busiest, $"{busiest}");
         Report.Figure(Total, $"{total}");
+        Report.Figure(Efforts, string.Join(", ", Enum.GetValues<Effort>()
+            .Select(each => $"{each} {loaded.Sum(node => node.Efforts[(int)each]) / (double)transactions:0.##}")));
         Report.Figure(Text, _text.ToString());
 
         double Work(Usage usage) => usage.Nanoseconds / 1e3 / transactions;

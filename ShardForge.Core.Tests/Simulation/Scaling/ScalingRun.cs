@@ -1,4 +1,3 @@
-using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Node;
@@ -14,20 +13,20 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 {
     private const int SettleSecondsMax = 600, QuietSeconds = 3, IdleSeconds = 3;
 
-    // These are for each node, and in units of its clients.
-    private const int BurstRounds = 2, WarmUpRounds = 6, MeasuredRounds = 12;
+    // These are for each node. A benchmark of keys has four times the transactions.
+    private const int CustomersPerNode = 48, BurstOrders = 16, WarmUpOrders = 48, MeasuredOrders = 96;
 
     private const double SaturatedCpu = 0.95;
 
     private readonly SimulatedNetwork _network = new(dice.Split()) { IsSteady = true };
-    private readonly Customer[] _customers = Shop.ChooseCustomers(benchmark);
-    private readonly Dictionary<string, SlotRange> _homes = new(StringComparer.Ordinal);
+    private readonly Customer[] _customers = Shop.ChooseCustomers(benchmark, CustomersPerNode);
     private readonly Member[] _leaderOfSlot = new Member[Slot.Count];
     private readonly Queue<Member> _anyNode = new();
     private Member[] _nodes = [];
+    private Dictionary<string, SlotRange> _homes = [];
     private int _turn;
 
-    private int Clients => benchmark.Nodes * (benchmark.Way == Way.Keys ? 32 : 8);
+    private int Scale => benchmark.Nodes * benchmark.CallsOfNode / benchmark.Clients;
 
     private ClusterState State => _nodes[0].Db.Node.ClusterState;
 
@@ -62,8 +61,9 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
         Report.Phase("start");
         await SettleAsync(QuietSeconds, static () => Task.CompletedTask);
         Report.Phase("first placement");
-        foreach (IGrouping<string, Customer> database in _customers.Where(_ => benchmark.Way != Way.Keys).GroupBy(static it => it.Database))
-            await RunAsync(_nodes[0], shop => shop.CreateAsync(database.Key, database.Select(static each => each.Id)));
+        foreach (IGrouping<string, Customer> database in Shop.DatabasesOf(benchmark, _customers))
+            await RunAsync(_nodes[0], shop => shop.CreateAsync(database));
+        _homes = await CallAsync(_nodes[0].Process, () => Shop.FindHomesAsync(_nodes[0].Db));
         Report.Phase("databases");
 
         Usage[] before = Read();
@@ -75,7 +75,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 
         // Periodic work falls into the short measurement by chance, as often as it would in a long one.
         await Task.Delay(dice.Milliseconds(0, 1_000));
-        (int warm, int measured, TimeSpan begun) = (WarmUpRounds * Clients, MeasuredRounds * Clients, default(TimeSpan));
+        (int warm, int measured, TimeSpan begun) = (WarmUpOrders * Scale, MeasuredOrders * Scale, default(TimeSpan));
         await LoadAsync(int.MaxValue, done =>
         {
             if (done == warm)
@@ -137,7 +137,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
     {
         TimeSpan[] before = Array.ConvertAll(_nodes, static node => node.Process.Cpu!.Used);
         TimeSpan begun = Scheduler.Now;
-        await LoadAsync(BurstRounds * Clients, static _ => { });
+        await LoadAsync(BurstOrders * Scale, static _ => { });
         double[] work = [.. _nodes.Select((node, i) => Math.Max(0, (node.Process.Cpu!.Used - before[i]).TotalNanoseconds
             - (idle[i].Nanoseconds * (Scheduler.Now - begun).TotalSeconds / IdleSeconds)))];
         foreach ((Member node, double own) in _nodes.Zip(work))
@@ -146,9 +146,9 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 
     private async Task LoadAsync(int transactions, Action<int> onDone)
     {
-        await FindLeadersAsync();
+        FindLeaders();
         (int begun, int done) = (0, 0);
-        await Task.WhenAll(Enumerable.Range(0, Clients).Select(async _ =>
+        await Task.WhenAll(Enumerable.Range(0, benchmark.Nodes * benchmark.CallsOfNode).Select(async _ =>
         {
             while (begun++ < transactions)
             {
@@ -162,21 +162,15 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 
     private Member ChooseNode(Customer customer)
     {
-        if (benchmark.Way is Way.Tenants or Way.Placed)
+        if (benchmark.RunsAtLeader)
             return _leaderOfSlot[_homes[customer.Database].Place(customer.Hash).Value];
         if (_anyNode.Count == 0)
             Array.ForEach(dice.Some(_nodes, _nodes.Length), _anyNode.Enqueue);
         return _anyNode.Dequeue();
     }
 
-    private async Task FindLeadersAsync()
+    private void FindLeaders()
     {
-        if (_homes.Count == 0)
-        {
-            foreach (DatabaseOverview database in await CallAsync(_nodes[0].Process, () => _nodes[0].Db.Admin.GetDatabasesAsync()))
-                _homes[database.Name] = new((ushort)database.Home.First, (ushort)database.Home.Last);
-        }
-
         foreach (ShardInfo shard in State.Shards)
             _leaderOfSlot.AsSpan(shard.Slots.First, shard.Slots.Count).Fill(LeaderOf(shard.Shard) ?? _nodes[0]);
     }

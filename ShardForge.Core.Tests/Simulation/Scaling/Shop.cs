@@ -15,7 +15,7 @@ internal readonly record struct Customer(string Database, int Id, Slot Hash);
 /// <summary>The application of a benchmark in one process. It sends the statements that Entity Framework Core would.</summary>
 internal sealed class Shop(ShardForgeCluster db, Benchmark benchmark)
 {
-    private const int CustomersPerNode = 48, Products = 100;
+    private const int Products = 100;
 
     private static readonly string s_value = new('v', 100);
 
@@ -28,9 +28,9 @@ internal sealed class Shop(ShardForgeCluster db, Benchmark benchmark)
     /// A few dozen for each node stand for millions, so their hashes are evenly spaced, and any stretch of turns is spread evenly over
     /// them. With random ones, the busiest node would be the one that happens to get the most.
     /// </remarks>
-    public static Customer[] ChooseCustomers(Benchmark benchmark)
+    public static Customer[] ChooseCustomers(Benchmark benchmark, int ofEachNode)
     {
-        int count = CustomersPerNode * benchmark.Nodes, databases = benchmark.Databases * benchmark.Nodes;
+        int count = ofEachNode * benchmark.Nodes, databases = benchmark.Databases * benchmark.Nodes;
         Customer[] spaced = new Customer[count];
         ArrayBufferWriter<byte> key = new();
         for (int id = 1, missing = count; missing > 0; id++)
@@ -40,15 +40,22 @@ internal sealed class Shop(ShardForgeCluster db, Benchmark benchmark)
             Slot hash = Slot.OfPartitionKey(benchmark.Way == Way.Keys ? System.Text.Encoding.UTF8.GetBytes(KeyOf(id)) : key.WrittenSpan);
             int place = (int)((long)hash.Value * count / Slot.Count);
             missing -= spaced[place].Id == 0 ? 1 : 0;
-            spaced[place] = new(benchmark.Way == Way.Tenants ? $"tenant{place * databases / count}" : "shop", id, hash);
+            spaced[place] = new(benchmark.Way == Way.Tenants ? $"tenant{place * databases / count}" : benchmark.Database, id, hash);
         }
 
         return [.. spaced.Index().OrderBy(static each => each.Index * 0.6180339887 % 1).Select(static each => each.Item)];
     }
 
+    public static IEnumerable<IGrouping<string, Customer>> DatabasesOf(Benchmark benchmark, Customer[] customers) =>
+        benchmark.Way == Way.Keys ? [] : customers.GroupBy(static each => each.Database, StringComparer.Ordinal);
+
+    public static async Task<Dictionary<string, SlotRange>> FindHomesAsync(ShardForgeCluster db) => (await db.Admin.GetDatabasesAsync())
+        .ToDictionary(static each => each.Name, static each => new SlotRange((ushort)each.Home.First, (ushort)each.Home.Last));
+
     /// <summary>Creates a database with its tables and rows.</summary>
-    public async Task CreateAsync(string database, IEnumerable<int> customers)
+    public async Task CreateAsync(IGrouping<string, Customer> customers)
     {
+        (string database, string ids) = (customers.Key, string.Join(',', customers.Select(static each => each.Id)));
         string option = benchmark.Way is Way.Placed or Way.Unchanged ? " colocation false" : "";
         await using (ShardForgeConnection first = await db.Sql.OpenConnectionAsync())
             await SendAsync(first, new Query(benchmark.Create ?? $"create database {database}{option}"));
@@ -57,7 +64,7 @@ internal sealed class Shop(ShardForgeCluster db, Benchmark benchmark)
         await SendAsync(connection, new Query($"""
             insert into products (name, price) select 'product ' || i, i from generate_series(1, {Products}) i;
             insert into customers ({_sql.Tenant}id, name, balance)
-                select {_sql.Tenant}tenant_id, 'customer', 0 from unnest(array[{string.Join(',', customers)}]) tenant_id
+                select {_sql.Tenant}tenant_id, 'customer', 0 from unnest(array[{ids}]) tenant_id
             """));
         if (benchmark.Alter is { } alter)
             await SendAsync(connection, new Query(alter));
