@@ -23,7 +23,7 @@ internal static class ScalingCommand
     private static readonly Option<int> s_settle = new("--settle")
     {
         Description = "The seconds for which no shard may move under load before the measurement.",
-        DefaultValueFactory = static _ => 15,
+        DefaultValueFactory = static _ => 20,
     };
 
     private static readonly Option<int> s_databases =

@@ -3,12 +3,16 @@ using ShardForge.Common;
 using ShardForge.Network;
 using ShardForge.Replication.Apply;
 using ShardForge.Replication.Protocol;
+using ShardForge.Storage;
 
 namespace ShardForge.Tests.Simulation;
 
 /// <summary>The hooks that apply only in a benchmark. To measure the bound of a change before you build it, add an unsafe one.</summary>
 internal static class ScalingHooks
 {
+    /// <summary>Lifts the rates of the short bursts of <see cref="ScalingRun"/> above those at which a shard is idle.</summary>
+    private const int BurstWeight = 4;
+
     private static readonly TimeSpan s_fsync = TimeSpan.FromMicroseconds(500);
 
     [Hook(typeof(InMemoryFile), nameof(InMemoryFile.Flush))]
@@ -41,6 +45,12 @@ internal static class ScalingHooks
         });
         return call;
     }
+
+    [Hook(typeof(StorageStatistics), "get_" + nameof(StorageStatistics.Reads), Kind = HookKind.Wraps)]
+    public static long WeighReads(StorageStatistics engine) => BurstWeight * HookAttribute.Original(engine).Reads;
+
+    [Hook(typeof(StorageStatistics), "get_" + nameof(StorageStatistics.Writes), Kind = HookKind.Wraps)]
+    public static long WeighWrites(StorageStatistics engine) => BurstWeight * HookAttribute.Original(engine).Writes;
 
     // Only builds with invariants have this check.
     [Hook(typeof(ApplyLoop), "CheckAboveClosed")]

@@ -11,10 +11,13 @@ namespace ShardForge.Tests.Simulation;
 /// </remarks>
 internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 {
-    private const int SettleSecondsMax = 600, QuietSeconds = 3, IdleSeconds = 3;
+    private const int SettleSecondsMax = 600, QuietSeconds = 10, IdleSeconds = 3;
 
     // These are for each node. A benchmark of keys has four times the transactions.
-    private const int CustomersPerNode = 48, BurstOrders = 16, WarmUpOrders = 48, MeasuredOrders = 96;
+    private const int CustomersPerNode = 48, WarmUpOrders = 48, MeasuredOrders = 96;
+
+    // A node samples its load every five seconds, and in that time each customer orders once.
+    private const int BurstsPerSample = 5;
 
     private const double SaturatedCpu = 0.95;
 
@@ -59,7 +62,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
     {
         _nodes = await Task.WhenAll(Enumerable.Range(0, benchmark.Nodes).Select(OpenAsync));
         Report.Phase("start");
-        await SettleAsync(QuietSeconds, static () => Task.CompletedTask);
+        await SettleAsync(benchmark.Shards is null ? QuietSeconds : 2, static () => Task.CompletedTask);
         Report.Phase("first placement");
         foreach (IGrouping<string, Customer> database in Shop.DatabasesOf(benchmark, _customers))
             await RunAsync(_nodes[0], shop => shop.CreateAsync(database));
@@ -132,12 +135,12 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
     }
 
     // A full load for the many seconds that placement takes would cost an hour. So a short burst stands for each second, and the nodes
-    // report the CPU time that they would have used if the busiest had been saturated.
+    // report the CPU time that they would have used if the busiest had been saturated. A hook raises the shards' rates too.
     private async Task BurstAsync(Usage[] idle)
     {
         TimeSpan[] before = Array.ConvertAll(_nodes, static node => node.Process.Cpu!.Used);
         TimeSpan begun = Scheduler.Now;
-        await LoadAsync(BurstOrders * Scale, static _ => { });
+        await LoadAsync(CustomersPerNode * Scale / BurstsPerSample, static _ => { });
         double[] work = [.. _nodes.Select((node, i) => Math.Max(0, (node.Process.Cpu!.Used - before[i]).TotalNanoseconds
             - (idle[i].Nanoseconds * (Scheduler.Now - begun).TotalSeconds / IdleSeconds)))];
         foreach ((Member node, double own) in _nodes.Zip(work))

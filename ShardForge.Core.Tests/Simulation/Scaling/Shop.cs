@@ -15,7 +15,7 @@ internal readonly record struct Customer(string Database, int Id, Slot Hash);
 /// <summary>The application of a benchmark in one process. It sends the statements that Entity Framework Core would.</summary>
 internal sealed class Shop(ShardForgeCluster db, Benchmark benchmark)
 {
-    private const int Products = 100;
+    private const int Products = 40;
 
     private static readonly string s_value = new('v', 100);
 
