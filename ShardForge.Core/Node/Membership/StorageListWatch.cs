@@ -1,6 +1,7 @@
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.Members;
+using ShardForge.Network;
 
 namespace ShardForge.Node.Membership;
 
@@ -19,12 +20,20 @@ internal sealed class StorageListWatch(NodeCore core)
         }
     }
 
-    public IEnumerable<HealthProblem> FindProblems() => core.Config.Role.List
-        .Where(listed => listed != core.Config.Role.Own && !core.Metadata.State.Nodes.Any(node => !node.IsRemoved
-            && (node.IsAt(listed.Address) || (node.Listing.Name == listed.Name && core.IsReachable(node.NodeId)))))
+    public IEnumerable<HealthProblem> FindProblems() => core.Config.Role.List.Count == 0 ? [] : FindAbsent()
         .Select(listed => HealthProblem.Degraded(HealthProblemKinds.NodeGone, listed.Name,
             $"StorageNodes of node {core.NodeId} names {listed}, which has not joined the cluster.",
             "Start it, or take it out of the list."));
+
+    // Every node asks for a health report, so a search of all nodes for each entry would grow with the cube of their number.
+    private IEnumerable<ListedNode> FindAbsent()
+    {
+        NodeInfo[] members = [.. core.Metadata.State.Nodes.Where(static node => !node.IsRemoved)];
+        HashSet<string?> addresses = new(members.Select(static node => node.Address), StringComparer.OrdinalIgnoreCase);
+        return core.Config.Role.List.Where(listed => listed != core.Config.Role.Own
+            && !addresses.Contains(EndPointText.Format(listed.Address))
+            && !Array.Exists(members, node => node.Listing.Name == listed.Name && core.IsReachable(node.NodeId)));
+    }
 
     private async Task PublishAsync()
     {
