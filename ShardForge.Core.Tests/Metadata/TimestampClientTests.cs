@@ -7,9 +7,9 @@ namespace ShardForge.Tests.Metadata;
 internal sealed class TimestampClientTests
 {
     [Test]
-    public async Task R02_a_caller_that_arrives_during_a_request_waits_for_the_next_request()
+    public async Task R02_a_caller_that_arrives_during_a_request_waits_for_the_next_request([Values(0, 5)] int restMilliseconds)
     {
-        Sender sender = new();
+        Sender sender = new() { Rest = TimeSpan.FromMilliseconds(restMilliseconds) };
         await using TimestampClient client = new(sender, static () => null);
         Task<Timestamp> first = client.NextAsync(default).AsTask();
         Task<Timestamp> second = client.NextAsync(default).AsTask();
@@ -171,6 +171,8 @@ internal sealed class TimestampClientTests
         private readonly List<Request> _requests = [];
 
         public Timestamp? Local { get; init; }
+
+        public TimeSpan Rest { get; init; }
 
         public IReadOnlyList<Request> Requests
         {
