@@ -10,14 +10,14 @@ internal sealed class OraclePaceTests
     private static readonly TimeSpan s_roundTrip = TimeSpan.FromMicroseconds(200), s_second = TimeSpan.FromSeconds(1);
 
     [TestCase(27, 1)]
-    [TestCase(100, 1)]
+    [TestCase(50, 1)]
     [TestCase(100, 4)]
     public void Busy_nodes_together_ask_at_the_rate_of_the_oracle(int nodes, int cpus) =>
-        Assert.That(CountRequests(nodes, busy: nodes, cpus), Is.EqualTo(12_500 * cpus).Within(20).Percent);
+        Assert.That(CountRequests(nodes, busy: nodes, cpus), Is.EqualTo(6_250 * cpus).Within(20).Percent);
 
     [TestCase(3, 3)]
-    [TestCase(12, 12)]
-    [TestCase(100, 2)]
+    [TestCase(6, 6)]
+    [TestCase(100, 1)]
     public void A_small_cluster_or_a_few_busy_nodes_never_pause(int nodes, int busy) =>
         Assert.That(CountRequests(nodes, busy, cpus: 1), Is.EqualTo(busy * (s_second / s_roundTrip)));
 

@@ -45,7 +45,7 @@ internal sealed unsafe class Cpu
     private double _nanoseconds;
 
     /// <summary>The nanoseconds of each <see cref="Effort"/>, as calibrated against real processes.</summary>
-    public static IReadOnlyList<double> UsualPrices { get; } = [1, 1_000, 8_000, 20_000, 8_000, 2, 80_000];
+    public static IReadOnlyList<double> UsualPrices { get; } = [3.5, 1_000, 10_000, 30_000, 15_000, 3, 300_000];
 
     /// <summary>The prices of the running benchmark, or null in any other run.</summary>
     public static double[]? Prices { get; set; }

@@ -56,7 +56,7 @@ internal sealed class Shop(ShardForgeCluster db, Benchmark benchmark)
     public async Task CreateAsync(IGrouping<string, Customer> customers)
     {
         (string database, string ids) = (customers.Key, string.Join(',', customers.Select(static each => each.Id)));
-        string option = benchmark.Way is Way.Placed or Way.Unchanged ? " colocation false" : "";
+        string option = benchmark.Way is Way.Placed or Way.Unchanged ? " colocation by_parent" : "";
         await using (ShardForgeConnection first = await db.Sql.OpenConnectionAsync())
             await SendAsync(first, new Query(benchmark.Create ?? $"create database {database}{option}"));
         await using ShardForgeConnection connection = await db.Sql.ForDatabase(database).OpenConnectionAsync();

@@ -4,13 +4,13 @@ namespace ShardForge.Metadata.Timestamps;
 /// <remarks>
 /// The callers of one node share a request, but nodes share none, so without pauses the oracle's work would grow with the cluster. Each
 /// request books a turn, and its sender pauses until all booked turns have passed. Below the oracle's rate, no turns pile up. At that
-/// rate, 25 busy nodes ask an oracle with one CPU every 2 ms. A node needs only one turn, so a small cluster never pauses.
+/// rate, 25 busy nodes ask an oracle with one CPU every 4 ms. A node needs only one turn, so a small cluster never pauses.
 /// </remarks>
 /// <param name="cpus">The CPUs of the oracle's node.</param>
 internal sealed class OraclePace(int cpus)
 {
-    // A request takes about a fifth of a turn, mostly for its two packets.
-    private static readonly TimeSpan s_turnOfOneCpu = TimeSpan.FromMicroseconds(80), s_longestPause = TimeSpan.FromMilliseconds(8);
+    // A request takes up to a third of a turn, mostly for its two packets.
+    private static readonly TimeSpan s_turnOfOneCpu = TimeSpan.FromMicroseconds(160), s_longestPause = TimeSpan.FromMilliseconds(8);
 
     private readonly TimeSpan _turn = s_turnOfOneCpu / cpus;
     private readonly Lock _gate = new();
