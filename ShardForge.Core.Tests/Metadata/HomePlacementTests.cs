@@ -1,30 +1,38 @@
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Metadata.Group;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Node.Monitoring;
 
 namespace ShardForge.Tests.Metadata;
 
-/// <summary>Runs the planners on a cluster state until they come to rest, under loads that the tests make up (R127).</summary>
+/// <summary>Runs the planners on a cluster state until they come to rest, under loads that the tests make up (R127, R280).</summary>
 public sealed class HomePlacementTests
 {
     private ClusterState _state = null!;
     private (SlotRange Slots, long Rate)[] _homes = [];
     private Func<string, double> _cpu = null!;
-    private long _bytes;
-    private bool _isDiskLow;
+    private long _bytes, _spreadRate;
+    private bool _isDiskLow, _isPlaced;
 
     private ClusterLoad Load => new([.. _homes.Select(static home => home.Slots)], _state.Nodes.ToDictionary(static node => node.NodeId,
         node => new NodeWork(_cpu(node.NodeId), _isDiskLow,
         [
-            .. _state.Shards.Where(shard => HomeLayout.PreferredNodeOf(shard) == node.NodeId).Select(shard => new ShardWork(
-                shard.Shard.Value, _homes.Where(home => home.Slots.Overlaps(shard.Slots)).Sum(static home => home.Rate), _bytes)),
-        ]), StringComparer.Ordinal));
+            .. _state.Shards.Where(shard => HomeLayout.PreferredNodeOf(shard) == node.NodeId)
+                .Select(shard => new ShardWork(shard.Shard.Value, RateOf(shard.Slots), _bytes)),
+        ]), StringComparer.Ordinal))
+    { Oracle = "n1", IsPlaced = _ => _isPlaced };
 
-    private HomeLeaderPlanner Planner => new(_state, Load, static (_, _) => true);
+    private HomeLayout Layout => new(_state, Load);
+
+    private LoadPlanner Planner => new(Layout, static (_, _) => true);
 
     [SetUp]
-    public void Reset() => (_state, _cpu, _bytes, _isDiskLow) = (States.Formation(3, 8, 3), static _ => 0.1, 1_000, false);
+    public void Reset()
+    {
+        (_state, _homes, _cpu, _bytes, _spreadRate) = (Form(3), [], static _ => 0.1, 1_000, 0);
+        (_isDiskLow, _isPlaced) = (false, false);
+    }
 
     [TestCase(100, 1_000, "n2")]
     [TestCase(600, 1_000, null)]
@@ -41,7 +49,7 @@ public sealed class HomePlacementTests
     {
         _homes = [(_state.Shards[1].Slots, 0)];
         Assert.That(Planner.PlanOracle("n1"), Is.EqualTo("n2"));
-        Assert.That(new HomeLeaderPlanner(_state, Load, static (node, _) => node != "n2").PlanOracle("n1"), Is.Null);
+        Assert.That(new LoadPlanner(Layout, static (node, _) => node != "n2").PlanOracle("n1"), Is.Null);
         _state = PlacementForecast.With(_state, ClusterSetting.DrainedNodes, "n2");
         Assert.That(Planner.PlanOracle("n1"), Is.Null);
     }
@@ -62,7 +70,7 @@ public sealed class HomePlacementTests
     public void The_shards_of_a_home_stay_together_until_their_nodes_run_short(bool ofCpu)
     {
         SlotRange home = SlotRange.Part(0, 4) with { Last = SlotRange.Part(2, 4).Last };
-        (_state, _homes) = (States.Formation(nodeCount: 6, shardCount: 8, replicationFactor: 3), [(home, 1_000)]);
+        (_state, _homes) = (Form(6), [(home, 1_000)]);
         Settle();
         Assert.That((LeadersOf(home).Length, CountHosts(home)), Is.EqualTo((1, 3)));
 
@@ -70,26 +78,142 @@ public sealed class HomePlacementTests
         Assert.That(Settle(), Is.Zero, "an idle home is not taken apart");
 
         string leader = LeadersOf(home)[0];
-        (_homes, _cpu, _isDiskLow) = ([(home, 1_000)], node => ofCpu && node == leader ? 0.95 : 0.1, !ofCpu);
+        (_homes, _cpu, _isDiskLow) = ([(home, 1_000)], node => ofCpu && node == leader ? 0.75 : 0.1, !ofCpu);
         Settle();
         Assert.That(LeadersOf(home), Has.Length.GreaterThan(1));
         Assert.That(CountHosts(home), Is.GreaterThan(3));
 
-        (_cpu, _isDiskLow) = (static _ => 0.45, false);
+        (_cpu, _isDiskLow) = (static _ => 0.1, false);
+        Settle();
+        Assert.That(LeadersOf(home), Has.Length.GreaterThan(1), "the release is stored");
+        _state = ClusterStateCodec.Decode(ClusterStateCodec.Encode(_state));
         Assert.That(Settle(), Is.Zero, "the relief does not undo the moves");
     }
 
     [Test]
-    public void Any_steady_load_comes_to_rest()
+    public void Any_steady_load_comes_to_rest([Range(0, 11)] int seed)
     {
-        for (int seed = 0; seed < 25; seed++)
+        Random random = new(seed);
+        _state = Form(random.Next(3, 10), random.Next(1, 20));
+        if (seed % 3 == 0)
+            _state = _state with { Nodes = [.. _state.Nodes.Select(static (node, i) => node with { Labels = $"zone={i % 3}" })] };
+        _homes = [.. Enumerable.Range(0, random.Next(1, 20))
+            .Select(_ => (seed % 2 == 0 ? SlotRange.Part(random.Next(8), 8) : Cell(random.Next(256)), random.NextInt64(3_000)))];
+        _spreadRate = random.Next(2) * 10_000;
+        Settle();
+        Assert.That(_state.Shards.Where(static shard => !shard.Slots.Contains(Slot.OfCatalog))
+            .Select(static shard => shard.Group.Replicas.Count), Has.All.EqualTo(3));
+    }
+
+    [TestCase(3, FeatureLevels.PlacementByLoad, 8)]
+    [TestCase(12, FeatureLevels.PlacementByLoad, 36)]
+    [TestCase(12, FeatureLevels.PlacementByLoad - 1, 8)]
+    public void R280_An_idle_cluster_gets_three_shards_for_each_node(int nodes, int level, int shards)
+    {
+        _state = Form(nodes) with { FeatureLevel = level };
+        Settle();
+        Assert.That(_state.Shards, Has.Count.EqualTo(shards));
+    }
+
+    [Test]
+    public void R272_On_four_nodes_the_catalog_has_a_shard_of_its_own()
+    {
+        (_state, _homes) = (Form(4), [(HomeCells.OfDefault, 0)]);
+        Settle();
+        Assert.That(_state.ShardOf(Slot.OfCatalog).Slots, Is.EqualTo(HomeCells.OfCatalog));
+        Assert.That(ShardsOf(HomeCells.OfDefault), Has.Length.EqualTo(1));
+    }
+
+    [TestCase(0, 9_000)]
+    [TestCase(60, 0)]
+    public void A_cluster_that_grows_shares_its_load_evenly_and_spares_the_oracle(int tenants, int spreadRate)
+    {
+        _state = Form(3) with { Nodes = Form(9).Nodes };
+        (_homes, _spreadRate) = ([.. Enumerable.Range(0, tenants).Select(static i => (Cell(60 + (3 * i)), 300L))], spreadRate);
+        Settle();
+        NodeCosts costs = Layout.Costs;
+        Assert.That(_state.Nodes.Max(node => costs[node.NodeId]), Is.LessThan(1.25 * _state.Nodes.Average(node => costs[node.NodeId])));
+        Assert.That(Layout.Units.Where(static unit => unit.IsBusy).Select(static unit => unit.Leader), Has.None.EqualTo("n1"));
+        Assert.That(_homes.Select(home => ShardsOf(home.Slots).Length), Has.All.EqualTo(1));
+    }
+
+    [Test]
+    public void Busy_neighbours_are_cut_apart_and_led_by_different_nodes()
+    {
+        (_state, _homes) = (Form(6), [.. Enumerable.Range(100, 5).Select(static cell => (Cell(cell), 1_000L))]);
+        Settle();
+        Assert.That(_homes.SelectMany(home => LeadersOf(home.Slots)).ToArray(), Has.Length.EqualTo(5).And.Unique);
+    }
+
+    [Test]
+    public void The_oracle_stays_with_the_only_busy_home_of_a_large_cluster()
+    {
+        (_state, _homes) = (Form(9), [(Cell(1), 1_000)]);
+        Settle();
+        Assert.That((Layout.SparedNode, Layout.MayOracleFollow), Is.EqualTo(((string?)null, true)));
+    }
+
+    [TestCase(9, 0.9, false, true)]
+    [TestCase(9, 0.5, false, false)]
+    [TestCase(5, 0.9, false, false)]
+    [TestCase(9, 0.9, true, false)]
+    public void A_database_has_outgrown_its_leader_only_if_enough_nodes_idle(int nodes, double cpu, bool areAllBusy, bool hasOutgrown)
+    {
+        (_state, _homes) = (Form(nodes), [(Cell(100), 5_000)]);
+        Settle();
+        string leader = LeadersOf(Cell(100))[0];
+        _cpu = node => areAllBusy || node == leader ? cpu : 0.1;
+        Assert.That(Planner.FindOutgrown().Any(), Is.EqualTo(hasOutgrown));
+    }
+
+    [Test]
+    public void R280_A_home_that_fills_its_leader_is_cut_only_if_it_is_placed_by_a_tenant([Values] bool isPlaced)
+    {
+        (_state, _homes, _isPlaced) = (Form(7), [(Cell(100), 50_000)], isPlaced);
+        Settle();
+        string leader = LeadersOf(Cell(100))[0];
+        _cpu = node => node == leader ? 0.9 : 0.1;
+        Settle();
+        Assert.That(LeadersOf(Cell(100)), Has.Length.EqualTo(isPlaced ? 7 : 1));
+    }
+
+    [Test]
+    public void R281_A_shared_home_is_in_the_way_if_it_is_too_busy_for_one_node_or_has_the_catalog()
+    {
+        (SlotRange ofCatalog, SlotRange busy, SlotRange idle) = (SlotRange.Part(1, 8), SlotRange.Part(2, 8), SlotRange.Part(3, 8));
+        (_state, _homes) = (Form(6), [(ofCatalog, 0), (busy, 900), (busy, 900), (idle, 0), (idle, 0)]);
+        Settle();
+        Assert.That(new SplitPlanner(Layout).FindCrowded(), Is.EquivalentTo([ofCatalog, busy]));
+        Assert.That(_homes.Select(home => ShardsOf(home.Slots).Length), Has.All.EqualTo(1));
+    }
+
+    [TestCase(new[] { 1 }, 0.5, 400)]
+    [TestCase(new[] { 1 }, 1.0, 512)]
+    [TestCase(new[] { 1, 3 }, 0.5, 512)]
+    [TestCase(new[] { 3 }, 0.5, 400)]
+    public void R280_A_large_shard_is_cut_through_a_home_only_if_that_is_too_large_and_alone(int[] cells, double fitting, int at) =>
+        Assert.That(SplitPlanner.ForSize(new(0, 1_023), new(400), cells.Select(Cell),
+            static slots => (slots.Contains(new(400)) ? 0.9 : 0) + (slots.Contains(new(900)) ? 0.1 : 0), fitting).Value, Is.EqualTo(at));
+
+    [Test]
+    public void Noise_and_gaps_in_the_reports_move_nothing()
+    {
+        (_state, _spreadRate) = (Form(6), 20_000);
+        Settle();
+        (SteadyLoad steady, Random random) = (new(), new(1));
+        steady.Smooth(_state, Load);
+        for (int round = 0; round < 50; round++)
         {
-            TestContext.Out.WriteLine($"seed {seed}");
-            Random random = new(seed);
-            _state = States.Formation(random.Next(3, 10), random.Next(1, 30), replicationFactor: 3);
-            _homes = [.. Enumerable.Range(0, random.Next(1, 9)).Select(_ => (SlotRange.Part(random.Next(8), 8), random.NextInt64(999)))];
-            Settle();
-            Assert.That(_state.Shards.Select(static shard => shard.Group.Replicas.Count), Has.All.EqualTo(3));
+            ClusterLoad noisy = Load with
+            {
+                Nodes = Load.Nodes.ToDictionary(static node => node.Key, node => node.Value with
+                {
+                    Shards = [.. node.Value.Shards.Where(_ => random.Next(9) > 0)
+                        .Select(shard => shard with { Rate = shard.Rate * random.Next(90, 111) / 100 })],
+                }),
+            };
+            LoadPlanner planner = new(new HomeLayout(_state, steady.Smooth(_state, noisy)), static (_, _) => true);
+            Assert.That(planner.PlanLeaders().Length + planner.PlanReplicas().Length, Is.Zero, $"round {round}");
         }
     }
 
@@ -105,24 +229,41 @@ public sealed class HomePlacementTests
         }
     }
 
-    private string[] LeadersOf(SlotRange home) =>
-        [.. _state.Shards.Where(shard => shard.Slots.Overlaps(home)).Select(HomeLayout.PreferredNodeOf).Distinct()];
+    private static ClusterState Form(int nodes, int shards = 8) =>
+        States.Formation(nodes, shards, replicationFactor: 3) with { FeatureLevel = FeatureLevels.PlacementByLoad };
 
-    private int CountHosts(SlotRange home) => _state.Shards.Where(shard => shard.Slots.Overlaps(home))
-        .SelectMany(static shard => shard.Group.Replicas).DistinctBy(static replica => replica.NodeId).Count();
+    private static SlotRange Cell(int number) => SlotRange.Part(number, 256);
+
+    private long RateOf(SlotRange shard) => (_spreadRate * shard.Count / Slot.Count)
+        + _homes.Where(home => home.Slots.Overlaps(shard)).Sum(home => home.Rate * home.Slots.Intersect(shard).Count / home.Slots.Count);
+
+    private ShardInfo[] ShardsOf(SlotRange home) => [.. _state.Shards.Where(shard => shard.Slots.Overlaps(home))];
+
+    private string[] LeadersOf(SlotRange home) => [.. ShardsOf(home).Select(HomeLayout.PreferredNodeOf).Distinct()];
+
+    private int CountHosts(SlotRange home) =>
+        ShardsOf(home).SelectMany(static shard => shard.Group.Replicas).DistinctBy(static replica => replica.NodeId).Count();
 
     /// <returns>The number of rounds that changed something.</returns>
     private int Settle()
     {
         for (int round = 0; round < 500; round++)
         {
-            IReadOnlyList<MetadataCommand> steps =
-                PlacementPlanner.Plan(_state, static _ => true, PlacementLoop.ChangesMax, homes: new HomeLayout(_state, Load));
-            if (steps.Count == 0 && (steps = Planner.PlanLeaders()).Count == 0)
+            HomeLayout layout = Layout;
+            LoadPlanner planner = new(layout, static (_, _) => true);
+            Func<IReadOnlyList<MetadataCommand>>[] planners =
+            [
+                new SplitPlanner(layout).Plan,
+                () => PlacementPlanner.Plan(_state, static _ => true, PlacementLoop.ChangesMax, homes: layout),
+                planner.PlanLeaders, planner.PlanReplicas, planner.PlanReleases,
+            ];
+            if (planners.Select(static plan => plan()).FirstOrDefault(static steps => steps.Count > 0) is not { } next)
                 return round;
-            _state = steps.Aggregate(_state, Apply);
-            _state = _state.Shards.Where(static shard => shard.Group.Change is not null)
-                .Select(static shard => new EndChangeCommand(shard.Shard, shard.Group.Change!.Replica.Replica)).Aggregate(_state, Apply);
+            _state = next.Aggregate(_state, Apply);
+            _state = _state.Groups.Where(static each => each.Group.Change is not null)
+                .Select(static each => new EndChangeCommand(each.Shard, each.Group.Change!.Replica.Replica)).Aggregate(_state, Apply);
+            _state = _state.Shards.Where(static shard => shard.Split is not null)
+                .Select(static shard => new EndSplitCommand(shard.Shard, shard.Split!.Child)).Aggregate(_state, Apply);
         }
 
         throw new AssertionException("The planners do not come to rest.");

@@ -20,4 +20,7 @@ internal sealed record NodeHealthReport(string Version, bool CannotLead, IReadOn
 
     /// <summary>The load of the node and of the shards that it leads. Null before version 0.4.</summary>
     public NodeWork? Work { get; init; }
+
+    /// <summary>What the metadata group's leader recommends for the load, or null.</summary>
+    public IReadOnlyList<string>? Advice { get; init; }
 }

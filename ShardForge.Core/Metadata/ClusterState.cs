@@ -399,6 +399,9 @@ internal sealed record ShardInfo
     /// <summary>The split in progress, or null. No replica is added or removed during a split.</summary>
     public ShardSplit? Split { get; init; }
 
+    /// <summary>Whether the shard's home has outgrown its nodes, and is not kept together (R127). Both halves inherit this.</summary>
+    public bool IsReleased { get; init; }
+
     public Epoch Epoch => Group.Epoch;
 }
 

@@ -80,6 +80,12 @@ internal static class FeatureLevels
     /// <summary>Five replicas of the catalog's shard, of which a planner of version 0.6 would remove two (R272).</summary>
     public const int CatalogReplicas = Release07;
 
+    /// <summary>Homes of one cell, and the moves of databases into them that the cluster makes by itself (R280, R281).</summary>
+    public const int NarrowHomes = Release07;
+
+    /// <summary>Splits for the number of nodes, moves of replicas for the load, and shards that are stored as released (R127).</summary>
+    public const int PlacementByLoad = Release07;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release07;
 

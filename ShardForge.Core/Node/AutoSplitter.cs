@@ -1,9 +1,13 @@
 using System.Diagnostics;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Node.Monitoring;
 using ShardForge.Replication;
 using ShardForge.Replication.Splits;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows;
+using ShardForge.Sql.Session;
 using ShardForge.Storage;
 using ShardForge.Storage.Lsm;
 
@@ -41,13 +45,20 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
     private Dictionary<(ReplicaId, Epoch), long> _uncleanSince = [];
     private volatile HealthProblem[] _problems = [];
     private volatile ShardReplica? _cleaning;
+    private SqlEngine _sql = null!;
+    private HomeNarrowing _narrowing = null!;
     private long _splitSeenAt;
     private int _shardCount;
 
     /// <summary>Runs the loops. They never throw: errors are logged and the step is retried.</summary>
-    public Task RunAsync() => Task.WhenAll(
-        core.Tasks.RepeatAsync(new(TaskName, s_round, SplitAllAsync) { StartsAtOnce = true, NotesSuccess = true }, core.Stopping),
-        core.Tasks.RepeatAsync(new(CleanupTaskName, s_round, CleanAllAsync) { StartsAtOnce = true, NotesSuccess = true }, core.Stopping));
+    public Task RunAsync(SqlEngine sql)
+    {
+        (_sql, _narrowing) = (sql, new HomeNarrowing(core, sql));
+        return Task.WhenAll(Repeat(TaskName, SplitAllAsync), Repeat(CleanupTaskName, CleanAllAsync));
+
+        Task Repeat(string name, Func<Task> round) =>
+            core.Tasks.RepeatAsync(new(name, s_round, round) { StartsAtOnce = true, NotesSuccess = true }, core.Stopping);
+    }
 
     /// <summary>Names the oversized shards that this node leads and cannot split.</summary>
     public IEnumerable<HealthProblem> FindProblems() => _problems;
@@ -149,8 +160,8 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
             // A half that is close to the limit would be rewritten now, and again after the split that it will soon need.
             if (ownBytes <= (replica.NeedsCleaning ? bytesMax - (bytesMax / HeadroomShare) : bytesMax))
                 return;
-            if (known.Survey.Middle is { } at && core.Metadata.State.Shards.Count < MetadataImage.ShardsMax)
-                await SplitLargeAsync(shard, at, ownBytes, bytesMax).ConfigureAwait(false);
+            if (known.Survey.Middle is not null && core.Metadata.State.Shards.Count < MetadataImage.ShardsMax)
+                await SplitLargeAsync(shard, known.Survey, ownBytes, bytesMax).ConfigureAwait(false);
             else if (ownBytes > bytesMax)
                 problems.Add(Describe(shard.Shard, ownBytes, bytesMax, hasSplitPoint: known.Survey.Middle is not null));
         }).ConfigureAwait(false);
@@ -175,14 +186,38 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
     /// Records a split in the metadata, which is then carried out like a manual one. If another change got there first, the next check
     /// decides again.
     /// </summary>
-    private async Task SplitLargeAsync(ShardInfo shard, Slot at, long bytes, long bytesMax)
+    private async Task SplitLargeAsync(ShardInfo shard, SplitSurvey survey, long bytes, long bytesMax)
     {
         if (shard.Group.Change is not null
-            || core.Metadata.State.Shards.Count(static other => other.Split is not null) >= AutomaticSplitsMax)
+            || core.Metadata.State.Shards.Count(static other => other.Split is not null) >= AutomaticSplitsMax
+            || await ChooseCutAsync(shard.Slots, survey, bytes, bytesMax).ConfigureAwait(false) is not { } at)
             return;
         MetadataOutcome outcome = await core.Metadata.ProposeAsync(new SplitShardCommand(shard.Shard, shard.Epoch, at), core.Stopping)
             .ConfigureAwait(false);
         core.Logger.LogLarge(core.NodeId, shard.Shard, bytes, bytesMax, at, outcome);
+    }
+
+    /// <summary>Chooses a cut that leaves small databases whole (R280), or returns null while they are moved out of its way.</summary>
+    private async Task<Slot?> ChooseCutAsync(SlotRange shard, SplitSurvey survey, long bytes, long bytesMax)
+    {
+        if (core.Metadata.State.FeatureLevel < FeatureLevels.NarrowHomes)
+            return survey.Middle;
+        CatalogImage catalog;
+        try
+        {
+            catalog = await _sql.Catalogs.ReadLatestAsync(_sql.Client, core.Stopping).ConfigureAwait(false);
+        }
+        catch (ShardUnavailableException)
+        {
+            return null;
+        }
+
+        SlotRange[] homes = [.. Homes.InUse(catalog, core.Metadata.State.Shards.Count).Select(static each => each.Home)
+            .Where(static home => home != SlotRange.All).Distinct()];
+        double fittingShare = (double)(bytesMax - (bytesMax / HeadroomShare)) / bytes;
+        Slot at = SplitPlanner.ForSize(shard, survey.Middle!.Value, homes, slots => survey.Bytes.ShareOf(slots), fittingShare);
+        return Array.FindAll(homes, home => HomeCells.IsCut(home, at.Value)) is [_, ..] cut
+            && await _narrowing.MakeWayAsync(cut, bytesMax, isForSize: true).ConfigureAwait(false) ? null : at;
     }
 
     /// <summary>A survey, with the shard's size and the engine's count of written bytes at that time.</summary>

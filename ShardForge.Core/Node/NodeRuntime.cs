@@ -496,6 +496,7 @@ internal sealed class NodeRuntime
             Transactions.LockLease!.BeginAsync(),
             NativeHeap.TrimAsync(_core.Tasks, _core.Stopping),
             Sql.SweepLeasesAsync(),
+            Sql.Homes.NoteUpgradeAsync(Client, _core.Stopping),
             Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql")),
             Monitor.RunAsync(),
             _core.Check.RunAsync(),
@@ -522,7 +523,7 @@ internal sealed class NodeRuntime
             Scheduler.RunAsync(),
             Monitor.Evacuation.RunAsync(),
             homes.RunAsync(),
-            _splitter.RunAsync(),
+            _splitter.RunAsync(Sql),
             ofEveryNode);
         _core.Metadata.StartPlacement(_replicas.FindGroup, _splits.CarryOutAsync, Monitor.Evacuation.MayLead, () => homes.Load);
         return loops;

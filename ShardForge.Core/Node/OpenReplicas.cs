@@ -176,9 +176,9 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
         IsPreferredAfterRestart = isNew || preferred.IsNone ? null : replica == preferred,
     };
 
-    // Until the load is known, the oracle belongs with the catalog's shard, which is the home of the default database (R127).
+    // Until the load is known, the oracle belongs with the shard of the default database (R127).
     private static ReplicaId PreferredOracleOf(ClusterState state) =>
-        (state.MetadataGroup.ReplicaOn(HomeLayout.PreferredNodeOf(state.ShardOf(Slot.OfPartitionKey([]))))
+        (state.MetadataGroup.ReplicaOn(HomeLayout.PreferredNodeOf(state.ShardOf(new Slot(HomeCells.OfDefault.First))))
             ?? state.MetadataGroup.Replicas[0]).Replica;
 
     /// <summary>Closes a replica's Raft group and then its state machine. Its log and files are kept.</summary>

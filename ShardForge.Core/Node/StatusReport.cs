@@ -169,7 +169,7 @@ internal sealed class StatusReport(
             ClusterId = state.ClusterId,
             Version = (long)state.Version,
             FeatureLevel = state.FeatureLevel,
-            Recommendations = [.. upgrade.Recommend(state), .. SecurityAdvice.For(core.Config)],
+            Recommendations = [.. upgrade.Recommend(state), .. clusterProblems.FindAdvice(state), .. SecurityAdvice.For(core.Config)],
             Nodes = nodes,
             ClientNodes = [.. core.Metadata.ClientNodes.Nodes.Select(node => core.IsClient ? StatusOf(node, ranks)
                 : StatusOf(node, ranks) with { IsConnected = core.Network.Clients.Find(node.NodeId) is not null })],

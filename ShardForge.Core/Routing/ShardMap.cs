@@ -32,11 +32,7 @@ internal sealed class ShardMap
         }
 
         Invariant.Require(next == Slot.Count);
-        ShardSlotsMin = Shards.Min(static shard => shard.Slots.Last - shard.Slots.First + 1);
     }
-
-    /// <summary>How many slots the narrowest shard has.</summary>
-    public int ShardSlotsMin { get; }
 
     public ulong Version { get; }
 

@@ -683,7 +683,7 @@ internal sealed class ClientTransaction
         if (earlier.Length > 0)
             readKeys.InsertRange(0, Array.ConvertAll(earlier, static read => (ReadOnlyMemory<byte>)read.Key));
         if (fence is not null && _context.Router.Maps.Current is { } map
-            && (readKeys.Count + _reads.Ranges.Count > 0 || map.ShardSlotsMin < FenceSlots || !HasCopyBesideEach(fence, writes, map)))
+            && (readKeys.Count + _reads.Ranges.Count > 0 || !HasCopyBesideEach(fence, writes, map)))
         {
             readKeys.AddRange(fence(map.Find(writes[0].Key.Span).Slots) ?? fence(SlotRange.All)!);
             fence = null;

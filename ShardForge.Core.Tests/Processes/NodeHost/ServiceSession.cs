@@ -11,6 +11,7 @@ namespace ShardForge.Tests.Processes;
 /// arguments   service {run} {node id} {directory} list {storage nodes}   or   ... join {own address} {addresses to join}   or   ... alone
 /// by itself   -> ack {order} .   or   failed {why} .        an order is a row and a key
 /// status      -> answer {cluster id} {health} {problems} .
+/// layout      -> answer {shards} {nodes that lead one} {nodes that have a replica} .
 /// ready       -> answer {whether the readiness check passes} .
 /// writers {n} -> answer ok .                                from now on, so many callers put keys as fast as they can
 /// orders      -> answer {order} {order} ... .
@@ -108,6 +109,8 @@ internal static class ServiceSession
             Say(command switch
             {
                 "status" => $"answer {status.ClusterId} {status.Health} {string.Join(' ', status.Problems)}",
+                "layout" => $"answer {status.Shards.Count} {status.Shards.DistinctBy(static shard => shard.LeaderNodeId).Count()} "
+                    + $"{status.Shards.SelectMany(static shard => shard.Replicas).DistinctBy(static replica => replica.NodeId).Count()}",
                 "ready" => $"answer {status.IsReady && status.Health != ClusterHealth.Unhealthy}",
                 "orders" => $"answer {string.Join(' ', ReadOrdersAsync(db).GetAwaiter().GetResult())}",
                 _ => "answer ok",

@@ -1,5 +1,6 @@
 using System.Data.Common;
 using ShardForge.Admin;
+using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Tests.Simulation;
 
@@ -21,6 +22,8 @@ internal static class Administrator
         {
             0 => db.SplitShardAsync(dice.Letters(4)),
             1 => db.SplitShardAsync(dice.Below(shards.Count + 2), firstSlot: dice.Below(Slot.Count)),
+            2 or 3 when HomeCells.OfDefault.First + dice.Below(HomeCells.OfDefault.Count) is var at =>
+                db.SplitShardAsync(shards.First(shard => shard.LastSlot >= at).ShardId, at),
             _ => db.SplitShardAsync(dice.Pick(shards).ShardId),
         });
 

@@ -52,7 +52,8 @@ public sealed class ColocationTests
         DatabaseOverview[] all = [.. (await node.Admin.GetDatabasesAsync()).Where(static each => each.Name is not ['t', ..])];
         Assert.That(all[..^1].CountBy(static each => each.Shards.Single()).Select(static each => each.Value), Is.EqualTo([1, 2, 2, 2]));
         Assert.That(all[^1] is { IsColocated: false, Shards.Count: 4 }, Is.True);
-        Assert.That(SystemTables.Slot.Value, Is.InRange(all[0].Home.First, all[0].Home.Last));
+        Assert.That(all[0].Shards, Is.EqualTo([node.Node.ClusterState.ShardOf(SystemTables.Slot).Shard.Value]));
+        Assert.That(all.Select(static each => each.Home), Is.Unique);
     }
 
     [Test]
@@ -71,6 +72,100 @@ public sealed class ColocationTests
         await node.RunInAsync("shop", "create index on t (n)");
         level += risesAt == 2 ? 1 : 0;
         Assert.That(await writer.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Test]
+    public async Task R47_Each_shard_of_a_narrow_home_has_a_copy_of_the_fence([Range(1, 4)] int id)
+    {
+        await using ShardForgeCluster node = await OpenAsync();
+        await node.RunAsync("create database shop");
+        await node.SplitHomeAsync("shop");
+        await node.SplitHomeAsync("shop");
+        await node.RunInAsync("shop", "create table t (id int primary key, n int)");
+        await using ShardForgeConnection writer = await node.Sql.ForDatabase("shop").OpenConnectionAsync();
+        await writer.RunAsync($"begin; insert into t values ({id}, 1)");
+        ShardForge.Transactions.Commits.ShardFence fence =
+            TableEpoch.FenceOf([writer.Session.Transaction.Store!.Tables!.Fences[0].Storage], usesInnerParts: true);
+        foreach (int shard in (await node.HomeAsync("shop")).Shards)
+        {
+            SlotRange slots = node.Node.ClusterState.FindShard(new ShardId(shard))!.Slots;
+            Assert.That(slots.Contains(NamespaceKey.SlotOf(fence(slots)!.Single().Span)), Is.True);
+        }
+
+        await writer.LoseLocksAsync();
+        await node.RunInAsync("shop", "create index on t (n)");
+        Assert.That(await writer.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task R281_A_small_database_keeps_one_shard_while_its_neighbour_grows([Values] bool isOfOlderVersion)
+    {
+        using TempFolder data = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig
+        {
+            DataDirectory = data,
+            ShardCount = 2,
+            MaxShardBytes = 1024 * 1024,
+            InitialFeatureLevel = ShardForge.Metadata.FeatureLevels.NarrowHomes - (isOfOlderVersion ? 1 : 0),
+        });
+        string[] small = ["a", "b", "c"];
+        foreach (string name in small.Prepend("large"))
+        {
+            await node.RunAsync($"create database {name}");
+            await node.RunInAsync(name, "create table t (id serial primary key, v uuid unique); insert into t (v) values (null)");
+        }
+
+        Assert.That((await node.HomeAsync("a")).Home == (await node.HomeAsync("large")).Home, Is.EqualTo(isOfOlderVersion));
+        await node.Admin.FinishUpgradeAsync();
+        await node.RunInAsync("large", "insert into t (v) select gen_random_uuid() from generate_series(1, 30000)");
+        await SqlCalls.UntilAsync(async () => (await node.HomeAsync("large")).Shards.Count > 1, "the split");
+        foreach (string name in small)
+        {
+            DatabaseOverview home = await node.HomeAsync(name);
+            Assert.That(home.Shards, Has.Count.EqualTo(1), name);
+            Assert.That((await node.Admin.GetTablesInDatabaseAsync(name)).Single().Home, Is.EqualTo(home.Home), name);
+            Assert.That(await node.RunInAsync(name, "insert into t (v) values (null); select count(*), max(id) from t"), Is.EqualTo("2|2"));
+        }
+
+        Assert.That((await node.Admin.CheckAsync()).Problems, Is.Empty);
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task R272_The_default_database_of_an_upgraded_cluster_leaves_the_shard_of_the_catalog()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
+        {
+            Nodes = 4,
+            MaxShardBytes = 1L << 30,
+            ElectionTimeout = TimeSpan.FromSeconds(1),
+            Configure = static (_, config) => config with { InitialFeatureLevel = ShardForge.Metadata.FeatureLevels.NarrowHomes - 1 },
+        });
+        await cluster[0].RunAsync(Shop);
+        await cluster[0].Admin.FinishUpgradeAsync();
+        await TestData.UntilAsync(() => cluster[0].Node.ClusterState.ShardOf(SystemTables.Slot).Slots.Count == 256,
+            TimeSpan.FromMinutes(2), "the catalog's own shard");
+        DatabaseOverview home = await cluster[0].HomeAsync();
+        Assert.That(home.Shards, Has.Count.EqualTo(1));
+        Assert.That((await cluster[0].Admin.GetTablesAsync()).Select(static table => table.Home), Is.All.EqualTo(home.Home));
+        Assert.That(await cluster[1].RunAsync("insert into customer (mail) values ('new') returning id; table totals"),
+            Is.EqualTo("41 80"));
+    }
+
+    [TestCase("id serial primary key", "parent int references t", true)]
+    [TestCase("id bigint generated by default as identity primary key", "parent bigint references t", true)]
+    [TestCase("id uuid primary key", "parent uuid references t", false)]
+    [TestCase("id uuid primary key", "n int", true)]
+    [TestCase("id serial primary key", "n int unique", false)]
+    public async Task Spreading_is_recommended_only_for_tables_that_gain_from_it(string key, string other, bool gains)
+    {
+        await using ShardForgeCluster node = await OpenAsync(shards: 1);
+        await node.RunAsync($"create table t ({key}, {other})");
+        Assert.That(
+            ShardForge.Sql.Session.Databases.SpreadAdvice.For(
+                await node.Node.Sql.Catalogs.ReadLatestAsync(node.Node.Client, default), "Shop", "n1"),
+            gains ? Does.Contain("`alter database \"Shop\" colocation by_parent`") : Is.Null);
     }
 
     [Test]
@@ -265,7 +360,7 @@ public sealed class ColocationTests
         await using ShardForgeConnection session = await node.OpenAsync(
             "begin; insert into near select generate_series(1, 50); savepoint s; insert into near select generate_series(51, 99)");
         Assert.That(CountStaging(), Is.EqualTo(1));
-        await node.SplitShardAsync((await node.HomeAsync()).Shards[0]);
+        await node.SplitHomeAsync();
         await session.RunAsync("insert into far select * from near; insert into far select id + 100 from far");
         Assert.That(CountStaging(), Is.EqualTo(5));
         await session.RunAsync("rollback to s; insert into far select * from near where id < 4; commit");
@@ -295,7 +390,7 @@ public sealed class ColocationTests
             ShardForgeCluster node = cluster[round % nodes];
             Assert.That(await node.RunAsync("select count(*), sum(i) from t"), Is.EqualTo("40000|800020000"));
             Assert.That(await node.RunAsync("select i from t where i % 997 = 0 order by k"), Is.EqualTo(rare));
-            await node.SplitShardAsync((await node.HomeAsync()).Shards[0]);
+            await node.SplitHomeAsync();
         }
 
         Assert.That((await cluster[0].Admin.CheckAsync()).Problems, Is.Empty);
@@ -374,7 +469,7 @@ public sealed class ColocationTests
                 return (await node.HomeAsync()).Shards.Count > 1;
             },
             "the split");
-        Assert.That(await ToolRun.ReadAsync("databases", "--data", data), Does.Match(@"^\S+\tcolocated\t0-32767\t\d+( \d+)+\tn1\tn1"));
+        Assert.That(await ToolRun.ReadAsync("databases", "--data", data), Does.Match(@"^\S+\tcolocated\t11776-12799\t\d+( \d+)+\tn1\tn1"));
     }
 
     private static Task<ShardForgeCluster> OpenAsync(int shards = 4) =>

@@ -357,8 +357,9 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         {
             Guid epoch = store.NextRowId();
             _change.Replace(now, now with { Epoch = epoch });
-            foreach (int part in TableEpoch.PartsIn(TableEpoch.SlotsToWrite(now, store.Client.Context.Features)))
-                store.Put(TableEpoch.KeyOf(now.StorageId, part), epoch.ToByteArray());
+            SlotRange slots = TableEpoch.SlotsToWrite(now, store.Client.Context.Features);
+            foreach (int part in TableEpoch.PartsIn(slots).Concat(TableEpoch.InnerPartsOf(now)))
+                store.Put(TableEpoch.KeyOf(now, part), epoch.ToByteArray());
         }
 
         _warnings.Add($"The foreign key {key.Name} of {table.Name} is not valid until it is validated: {was.Name} is from another time.");

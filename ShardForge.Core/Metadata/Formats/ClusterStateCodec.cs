@@ -22,6 +22,7 @@ namespace ShardForge.Metadata.Formats;
 /// hold     | name string | kind 1 | at timestamp | owner string | reason string | created timestamp | expires timestamp |
 /// changed  | table of settings | labels string of each node |          after the holds, in format 5; SettingTable, NodeLabels
 /// deployed | listed name string | list names | dropped flag | flag | stop order, rejoin flag if flag |    of each node, in format 6
+/// released | flag of each shard |                                       in format 7
 /// </code>
 /// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. Format 2 added membership changes and
 /// splits, 3 added log ends, 4 added holds, and 5 added changed settings and labels. The writer uses the lowest format from 3 on that can
@@ -29,7 +30,7 @@ namespace ShardForge.Metadata.Formats;
 /// </remarks>
 internal static class ClusterStateCodec
 {
-    private const byte FormatVersion = 6, WithoutDeployment = 5, WithoutSettings = 4, WithoutHolds = 3;
+    private const byte FormatVersion = 7, WithoutReleases = 6, WithoutDeployment = 5, WithoutSettings = 4, WithoutHolds = 3;
     private const byte NoChange = 0, AddChange = 1, RemoveChange = 2;
 
     public static byte[] Encode(ClusterState state)
@@ -42,7 +43,8 @@ internal static class ClusterStateCodec
     public static void Write(MetadataWriter writer, ClusterState state)
     {
         Invariant.Check(Problem(state) is null);
-        byte format = state.Nodes.Any(static node => node.Listing != NodeListing.None || node.Stop is not null) ? FormatVersion
+        byte format = state.Shards.Any(static shard => shard.IsReleased) ? FormatVersion
+            : state.Nodes.Any(static node => node.Listing != NodeListing.None || node.Stop is not null) ? WithoutReleases
             : state.ChangedSettings.Revision > 0 || state.Nodes.Any(static node => node.Labels.Length > 0) ? WithoutDeployment
             : state.HoldsNumber > 0 ? WithoutSettings : WithoutHolds;
         writer.Byte(format).Guid(state.ClusterId).Text(state.ClusterName)
@@ -88,6 +90,16 @@ internal static class ClusterStateCodec
             writer.Text(node.Labels);
         if (format > WithoutDeployment)
             WriteDeployment(writer, state);
+        foreach (ShardInfo shard in format > WithoutReleases ? state.Shards : [])
+            writer.Flag(shard.IsReleased);
+    }
+
+    private static ClusterState ReadReleases(ref MetadataReader reader, ClusterState state)
+    {
+        ShardInfo[] shards = [.. state.Shards];
+        for (int i = 0; i < shards.Length; i++)
+            shards[i] = shards[i] with { IsReleased = reader.Flag() };
+        return state with { Shards = shards };
     }
 
     private static void WriteDeployment(MetadataWriter writer, ClusterState state)
@@ -224,6 +236,8 @@ internal static class ClusterStateCodec
             state = ReadChanged(ref reader, state);
         if (format > WithoutDeployment)
             state = ReadDeployment(ref reader, state);
+        if (format > WithoutReleases)
+            state = ReadReleases(ref reader, state);
         return Problem(state) is { } problem ? throw new InvalidDataException($"A cluster state of version {version}: {problem}.") : state;
     }
 

@@ -33,6 +33,7 @@ namespace ShardForge.Metadata.Group;
 ///  22 list nodes     | id string | instance guid | open counter | own name string | list names |
 ///  23 stop node      | id string | instance guid | open counter | rejoin flag |
 ///  24 forget node    | id string | instance guid | open counter |
+///  25 release shard  | shard |
 /// </code>
 /// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. The log record carries the checksum. An
 /// unknown kind or version stops the replica (R42). Commands are idempotent, so they can be retried after an unknown outcome.
@@ -69,6 +70,7 @@ internal abstract record MetadataCommand
         ListNodes = 22,
         StopNode = 23,
         ForgetNode = 24,
+        ReleaseShard = 25,
     }
 
     public byte[] Encode()
@@ -118,6 +120,9 @@ internal abstract record MetadataCommand
                 break;
             case PreferLeaderCommand prefer:
                 Head(Kind.PreferLeader).Number(prefer.Shard.Value).Number(prefer.Replica.Value);
+                break;
+            case ReleaseShardCommand release:
+                Head(Kind.ReleaseShard).Number(release.Shard.Value);
                 break;
             case SplitShardCommand split:
                 Head(Kind.SplitShard).Number(split.Shard.Value).Number(split.Epoch.Value).UInt16(split.At.Value);
@@ -187,7 +192,7 @@ internal abstract record MetadataCommand
     {
         byte kind = reader.Byte();
         byte version = reader.Byte();
-        if (version != CommandVersion || (Kind)kind is < Kind.OracleWindow or > Kind.ForgetNode)
+        if (version != CommandVersion || (Kind)kind is < Kind.OracleWindow or > Kind.ReleaseShard)
         {
             throw new ConfigurationException("DataDirectory",
                 $"The metadata group's log has a command of kind {kind} in version {version}, which this build does not know. Nothing was "
@@ -208,6 +213,7 @@ internal abstract record MetadataCommand
             Kind.EndChange => new EndChangeCommand(new ShardId(reader.Int32()), new ReplicaId(reader.Number())),
             Kind.CancelAdd => new CancelAddCommand(new ShardId(reader.Int32()), new ReplicaId(reader.Number())),
             Kind.PreferLeader => new PreferLeaderCommand(new ShardId(reader.Int32()), new ReplicaId(reader.Number())),
+            Kind.ReleaseShard => new ReleaseShardCommand(new ShardId(reader.Int32())),
             Kind.SplitShard => new SplitShardCommand(new ShardId(reader.Int32()), new Epoch(reader.Number()), new Slot(reader.UInt16())),
             Kind.EndSplit => new EndSplitCommand(new ShardId(reader.Int32()), new ShardId(reader.Int32())),
             Kind.SetHold => new SetHoldCommand(
@@ -269,6 +275,9 @@ internal sealed record CancelAddCommand(ShardId Shard, ReplicaId Replica) : Meta
 
 /// <summary>Sets a shard's preferred leader.</summary>
 internal sealed record PreferLeaderCommand(ShardId Shard, ReplicaId Replica) : MetadataCommand;
+
+/// <summary>Sets <see cref="ShardInfo.IsReleased"/>.</summary>
+internal sealed record ReleaseShardCommand(ShardId Shard) : MetadataCommand;
 
 /// <summary>Starts splitting a shard (R40), by assigning ids to the child and to a replica on each of the parent's nodes.</summary>
 internal sealed record SplitShardCommand(ShardId Shard, Epoch Epoch, Slot At) : MetadataCommand;

@@ -153,6 +153,13 @@ internal sealed partial record MetadataImage
         return shard.PreferredLeader == command.Replica ? null : WithShard(shard with { PreferredLeader = command.Replica });
     }
 
+    private ClusterState? Release(ReleaseShardCommand command, out MetadataOutcome outcome)
+    {
+        ShardInfo? shard = State.FindShard(command.Shard);
+        outcome = shard is null ? MetadataOutcome.UnknownShard : MetadataOutcome.Ok;
+        return shard is { IsReleased: false } ? WithShard(shard with { IsReleased = true }) : null;
+    }
+
     private ClusterState? Split(SplitShardCommand command, out MetadataOutcome outcome)
     {
         if (State.FindShard(command.Shard) is not { } shard)
@@ -203,6 +210,7 @@ internal sealed partial record MetadataImage
             Slots = new SlotRange(split.At.Value, shard.Slots.Last),
             Group = new() { Epoch = epoch, Replicas = split.Replicas },
             PreferredLeader = split.Replicas[Math.Min(preferred, split.Replicas.Count - 1)].Replica,
+            IsReleased = shard.IsReleased,
         };
         List<ShardInfo> shards = [.. State.Shards];
         int at = shards.FindIndex(other => other.Shard == shard.Shard);

@@ -83,6 +83,8 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
                 return Changed(Cancel(cancel, out outcome));
             case PreferLeaderCommand prefer:
                 return Changed(Prefer(prefer, out outcome));
+            case ReleaseShardCommand release:
+                return Changed(Release(release, out outcome));
             case SplitShardCommand split:
                 return Changed(Split(split, out outcome));
             case EndSplitCommand end:

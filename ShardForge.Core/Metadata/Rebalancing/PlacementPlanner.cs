@@ -22,7 +22,7 @@ namespace ShardForge.Metadata.Rebalancing;
 /// fewest of its group, a surplus one is removed from a zone with the most, and one is moved if two zones differ by two or more. No other
 /// move makes the zones less even.</para>
 /// <para>The shards of a home are exempt from (5). Where the zones leave a choice, they take the nodes of the home's first shard, their
-/// <em>anchor</em> (<see cref="HomeLayout"/>).</para>
+/// <em>anchor</em> (<see cref="HomeLayout"/>). For a busy shard, (4) and (5) also go by the <see cref="NodeCosts"/>.</para>
 /// <para>A shard's target is the replication factor, limited by the number of nodes. The metadata group's is min(5, nodes), rounded down to
 /// an odd number (R41), and the catalog's shard gets at least as many (R272).</para>
 /// <para>A step is planned only if a majority is reachable both before and after it. Adding a reachable member or removing an unreachable
@@ -169,7 +169,8 @@ internal static class PlacementPlanner
             return Add(best);
         if (leaving.Count > 0 && group.Replicas.Count > 1)
             return Remove(leaving[0]);
-        if (misplaced.Count > 0 || loads.WorstOf(staying, anchor) is not { } worst)
+        ShardInfo? info = state.FindShard(shard);
+        if (misplaced.Count > 0 || loads.WorstOf(staying, anchor, info) is not { } worst)
             return null;
         if (staying.Count > wanted)
             return Remove(loads.FirstUnreachableOf(staying) ?? worst);
@@ -177,7 +178,7 @@ internal static class PlacementPlanner
             return Add(best);
         if (loads.Homes?.HoldsReplicas(shard) == true)
             return loads.Homes.GathersReplicas(shard) && loads.FindCloser(staying, anchor) is { } closer ? Add(closer) : null;
-        return shard != ShardId.Metadata && loads.FindEmptier(staying) is { } emptier ? Add(emptier) : null;
+        return info is not null && loads.FindEmptier(staying, info) is { } emptier ? Add(emptier) : null;
 
         AddReplicaCommand? Add(NodeLoad node)
         {
@@ -316,14 +317,15 @@ internal static class PlacementPlanner
                 .MinBy(node => (CountInZone(replicas, node), anchor?.IsOn(node.NodeId) == false, isMetadata ? 0 : node.Replicas));
 
         /// <summary>Chooses the replica to remove: the one on the most loaded node in the zones with the most.</summary>
-        public RaftMember? WorstOf(List<RaftMember> replicas, GroupInfo? anchor)
+        public RaftMember? WorstOf(List<RaftMember> replicas, GroupInfo? anchor, ShardInfo? shard = null)
         {
             RaftMember? worst = null;
-            (int InZone, bool IsApart, int Replicas) most = default;
+            (int InZone, bool IsApart, double ByLoad, int Replicas) most = default;
             foreach (RaftMember replica in replicas)
             {
                 NodeLoad node = _nodes[replica.NodeId];
-                (int, bool, int) load = (CountInZone(replicas, node), anchor?.IsOn(node.NodeId) == false, node.Replicas);
+                double byLoad = shard is null || Homes is null ? 0 : Homes.Costs.RankToRemove(shard, replica);
+                (int, bool, double, int) load = (CountInZone(replicas, node), anchor?.IsOn(node.NodeId) == false, byLoad, node.Replicas);
                 if (worst is null || load.CompareTo(most) > 0)
                     (worst, most) = (replica, load);
             }
@@ -335,7 +337,7 @@ internal static class PlacementPlanner
         /// Finds a node to which one of the replicas should move, because it has at least two fewer and the zones get no less even. Returns
         /// null if the load is balanced.
         /// </summary>
-        public NodeLoad? FindEmptier(List<RaftMember> replicas)
+        public NodeLoad? FindEmptier(List<RaftMember> replicas, ShardInfo shard)
         {
             NodeLoad? emptier = null;
             int gain = 1;
@@ -344,7 +346,7 @@ internal static class PlacementPlanner
                 foreach (RaftMember replica in replicas)
                 {
                     NodeLoad from = _nodes[replica.NodeId];
-                    if (from.Replicas - node.Replicas > gain
+                    if (from.Replicas - node.Replicas > gain && Homes?.Costs.MayMove(shard, replica, node.NodeId) != false
                         && (from.Zone == node.Zone || CountInZone(replicas, node) < CountInZone(replicas, from)))
                         (emptier, gain) = (node, from.Replicas - node.Replicas);
                 }

@@ -33,6 +33,11 @@ internal sealed class ClusterProblems(NodeCore core, NodeProblems own, PeerHealt
         ];
     }
 
+    /// <summary>Returns what the metadata group's leader recommends for the load. It never affects health.</summary>
+    public IReadOnlyList<string> FindAdvice(ClusterState state) => own.Advice
+        ?? state.MetadataGroup.Replicas.Select(replica => peers.Of(replica.NodeId)?.Advice).FirstOrDefault(static each => each is not null)
+        ?? [];
+
     private List<HealthProblem> CollectReported(ClusterState state)
     {
         List<HealthProblem> problems = own.Find(state);

@@ -128,6 +128,7 @@ internal sealed class NodeMonitor
         {
             Gateways = _core.Gateways.GetOwnAddresses(),
             BadLinks = _links.BadLinks,
+            Advice = Own.Advice,
             IsCold = !WarmUp.OfProcess.IsWarm,
             Work = new NodeWork(_load.CpuUsage ?? 0, isDiskLow, _load.Shards),
         };

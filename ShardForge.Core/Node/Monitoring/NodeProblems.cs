@@ -19,6 +19,9 @@ internal sealed class NodeProblems(NodeCore core, ReplicaFaults faults, DiskHeal
     private volatile Func<IEnumerable<HealthProblem>>[] _sources = [];
     private volatile HostedShards? _hosted;
 
+    /// <inheritdoc cref="Admin.NodeHealthReport.Advice"/>
+    public IReadOnlyList<string>? Advice { get; set; }
+
     /// <summary>
     /// Adds a source of problems, while the node is being wired. The source is called for every status, on any thread, and must answer from
     /// memory. If several nodes report a problem of the same kind without a <see cref="HealthProblem.Node"/>, it is listed once.

@@ -15,6 +15,10 @@ internal sealed class SlotBytes(SlotRange slots)
         _total += bytes;
     }
 
+    /// <summary>Returns the share of the data that is in some of the slots. If nothing was measured, all slots count alike.</summary>
+    public double ShareOf(SlotRange part) => _total == 0 ? (double)part.Count / slots.Count
+        : (double)_bytes.Skip(part.First - slots.First).Take(part.Count).Sum() / _total;
+
     /// <summary>Returns the first slot of the upper half of the most even split, or null if nearly all data lies in one slot.</summary>
     public Slot? FindMiddle()
     {

@@ -53,7 +53,7 @@ internal sealed class SplitPointSearch(ReplicaCore core, GarbageCompaction garba
 
         Slot? middle = slots.First == slots.Last ? null
             : isEven ? new Slot((ushort)(((slots.First + slots.Last) / 2) + 1)) : bytes.FindMiddle();
-        return new SplitSurvey(middle, ownBytes);
+        return new SplitSurvey(middle, ownBytes) { Bytes = bytes };
 
         byte[]? Measure(IStorageEngine scanned, byte[]? from)
         {

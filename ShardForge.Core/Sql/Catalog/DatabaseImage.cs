@@ -20,6 +20,9 @@ internal sealed record DatabaseEntry(DatabaseId Id, string Name)
     /// <summary>The home that was chosen for the database, or null if none was. See <see cref="CatalogImage.Home"/>.</summary>
     public SlotRange? Home { get; init; }
 
+    /// <summary>The home out of which the cluster is moving the database, and which may still have tables (R281), or null.</summary>
+    public SlotRange? FormerHome { get; init; }
+
     /// <summary>Whether the database has <c>colocation by_parent</c>. See <see cref="Table.IsByParent"/>.</summary>
     public bool IsByParent { get; init; }
 

@@ -51,7 +51,8 @@ internal readonly struct CommitChecks(TransactionStore store)
             Transaction.KeepUnchanged(range);
         return new CommitConditions
         {
-            Fence = fences.Count == 0 ? null : TableEpoch.FenceOf(fences.ConvertAll(static each => each.Storage)),
+            Fence = fences.Count == 0 ? null : TableEpoch.FenceOf(
+                fences.ConvertAll(static each => each.Storage), store.Session!.Engine.Homes.HasOnlyNewEpochsAfter(start)),
             EarlierReads = earlier,
             MayUseReserve = onlyDrops || (store.VectorNotes is not null && PutsOnlyNotes()),
         };
@@ -131,9 +132,9 @@ internal readonly struct CommitChecks(TransactionStore store)
         {
             Guid? epoch = catalog.FindTable(table.Id) is { } kept && kept.StorageId == table.StorageId ? kept.Epoch : null;
             Timestamp moment = store.Tables.TakeFence(table) ?? store.CatalogAt;
-            foreach (int part in TableEpoch.PartsIn(SlotsOfEpoch(table)))
+            foreach (int part in TableEpoch.PartsIn(SlotsOfEpoch(table)).Concat(TableEpoch.InnerPartsOf(table)))
             {
-                byte[] key = TableEpoch.KeyOf(table.StorageId, part);
+                byte[] key = TableEpoch.KeyOf(table, part);
                 Transaction.Rows.ValidateFrom(key, moment, evenUnwritten: false);
                 Transaction.PutOwned(key, epoch?.ToByteArray());
             }

@@ -27,6 +27,15 @@ internal static class HomeCalls
         if (home.Nodes.Where(node => node != leader).ToArray() is [_, ..] others)
             await cluster[0].Admin.MoveLeaderAsync(shard, others[random.Next(others.Length)]);
         if (home.Shards.Count < 4)
-            await cluster[0].SplitShardAsync(shard);
+            await cluster[0].SplitHomeAsync(database, shard);
+    }
+
+    /// <summary>Cuts through the middle of a database's slots in one of its shards, by default the first.</summary>
+    public static async Task SplitHomeAsync(this ShardForgeCluster node, string? database = null, int? shardId = null)
+    {
+        DatabaseOverview home = await node.HomeAsync(database);
+        ShardGroupStatus shard = node.GetStatus().Shards.First(each => each.ShardId == (shardId ?? home.Shards[0]));
+        await node.SplitShardAsync(
+            shard.ShardId, ((Math.Max(shard.FirstSlot, home.Home.First) + Math.Min(shard.LastSlot, home.Home.Last)) / 2) + 1);
     }
 }

@@ -45,7 +45,7 @@ internal static class DatabaseTables
     public static StoredEntry RowOf(DatabaseEntry database) =>
         SecurityTables.Row(Databases, Text(database.Id.IsDefault ? "" : database.Name),
         Number(database.Id.Number), Flag(database.IsTemplate), Flag(database.AllowsConnections), Number(database.ConnectionLimit),
-        SettingCells.Of(database.Home), database.LockSlot is { } slot ? Number(slot.Value) : SqlValue.Null,
+        SettingCells.Of(database.Home, database.FormerHome), database.LockSlot is { } slot ? Number(slot.Value) : SqlValue.Null,
         database.IsByParent ? SqlValue.From(true) : SqlValue.Null);
 
     public static DatabaseEntry ToDatabase(SqlValue[] row) => new(new DatabaseId((uint)row[1].Integer), row[0].Text)
@@ -54,6 +54,7 @@ internal static class DatabaseTables
         AllowsConnections = row[3].Boolean,
         ConnectionLimit = (int)row[4].Integer,
         Home = SettingCells.ToHome(row[5]),
+        FormerHome = SettingCells.ToFormerHome(row[5]),
         LockSlot = row[6].IsNull ? null : new Slot((ushort)row[6].Integer),
         IsByParent = !row[7].IsNull,
     };

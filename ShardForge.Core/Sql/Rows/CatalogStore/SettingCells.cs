@@ -48,6 +48,13 @@ internal static class SettingCells
     public static SqlValue Of(SlotRange? home) =>
         home is { } slots ? Cell.Array(SqlTypes.Int4, [Number(slots.First), Number(slots.Last)]) : SqlValue.Null;
 
+    /// <summary>Returns the cell of a database's home, which the slots of its former home follow during a move (R281).</summary>
+    public static SqlValue Of(SlotRange? home, SlotRange? former) => home is not { } now || former is not { } was ? Of(home)
+        : Cell.Array(SqlTypes.Int4, [Number(now.First), Number(now.Last), Number(was.First), Number(was.Last)]);
+
+    public static SlotRange? ToFormerHome(SqlValue cell) => !cell.IsNull && cell.Array.Elements is [_, _, var first, var last]
+        ? new SlotRange((ushort)first.Integer, (ushort)last.Integer) : null;
+
     public static SlotRange? ToHome(SqlValue cell) =>
         cell.IsNull ? null : new SlotRange((ushort)cell.Array.Elements[0].Integer, (ushort)cell.Array.Elements[1].Integer);
 

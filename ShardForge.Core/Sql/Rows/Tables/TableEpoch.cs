@@ -15,25 +15,43 @@ namespace ShardForge.Sql.Rows.Tables;
 /// So a row written without knowledge of a new index either commits before the index, whose build has then read the row, or does not commit
 /// at all. A part is 256 slots, so a write to one shard still needs only one log entry. The keys are tombstones, or have
 /// <see cref="Table.Epoch"/> as a value, which only version 0.2 compared. Their format is
-/// <c>21 | 1 | table | part | first slot of the part</c>.
+/// <c>21 | 1 | table | part | first slot of the part</c>. A home with fewer than 32 parts also has 32 <em>inner parts</em>, numbered from
+/// 256, so that its shards keep a copy each when it is cut.
 /// </remarks>
 internal static class TableEpoch
 {
     public const int PartCount = 256;
+
+    public const int InnerPartCount = 32;
 
     private const int TableId = 21;
 
     [ThreadStatic]
     private static ArrayBufferWriter<byte>? s_key;
 
-    public static byte[] KeyOf(long table, int part)
+    public static byte[] KeyOf(Table table, int part)
     {
         ArrayBufferWriter<byte> bytes = s_key ??= new ArrayBufferWriter<byte>();
         bytes.ResetWrittenCount();
         TableKey.AppendPrefix(bytes, TableId, TableIndex.PrimaryId);
-        KeyEncoding.AppendInteger(bytes, table);
+        KeyEncoding.AppendInteger(bytes, table.StorageId);
         KeyEncoding.AppendInteger(bytes, part);
-        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)(part * PartCount)));
+        int slot = part < PartCount ? part * PartCount : table.Home.First + ((part - PartCount) * InnerSlotsOf(table.Home));
+        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, new Slot((ushort)slot));
+    }
+
+    /// <summary>Returns the inner parts of a table, which every epoch writes.</summary>
+    public static IEnumerable<int> InnerPartsOf(Table table) =>
+        Enumerable.Range(PartCount, HasInnerParts(table.Home) ? ((table.Home.Count - 1) / InnerSlotsOf(table.Home)) + 1 : 0);
+
+    private static bool HasInnerParts(SlotRange home) => home.Count < InnerPartCount * ClientTransaction.FenceSlots;
+
+    private static int InnerSlotsOf(SlotRange home) => (home.Count + InnerPartCount - 1) / InnerPartCount;
+
+    private static int? FindInnerPart(SlotRange home, SlotRange slots)
+    {
+        int width = InnerSlotsOf(home), part = (Math.Max(0, slots.First - home.First) + width - 1) / width;
+        return HasInnerParts(home) && home.First + (part * width) <= Math.Min(slots.Last, home.Last) ? PartCount + part : null;
     }
 
     /// <summary>Returns the first part that every epoch of the table writes.</summary>
@@ -56,16 +74,21 @@ internal static class TableEpoch
 
     /// <summary>Returns a fence that gives each shard which is in the homes of all the tables its own copy of their epoch keys.</summary>
     /// <remarks>No key outside a home is used at any feature level, because the level may rise before the commit ends.</remarks>
-    public static ShardFence FenceOf(List<TableStorage> tables) => slots =>
+    /// <param name="tables">The tables.</param>
+    /// <param name="usesInnerParts">False if an epoch of version 0.6, which has none, may have begun since the commit's start.</param>
+    public static ShardFence FenceOf(List<TableStorage> tables, bool usesInnerParts) => slots =>
     {
         ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count];
         for (int i = 0; i < keys.Length; i++)
         {
             SlotRange written = SlotsOf(tables[i].Table);
             int part = Math.Max(FirstPartIn(slots), FirstPartIn(written));
-            if (part * ClientTransaction.FenceSlots > Math.Min(slots.Last, written.Last))
+            if (part * ClientTransaction.FenceSlots <= Math.Min(slots.Last, written.Last))
+                keys[i] = tables[i].EpochKeyOf(part);
+            else if (usesInnerParts && FindInnerPart(tables[i].Table.Home, slots) is { } inner)
+                keys[i] = tables[i].EpochKeyOf(inner);
+            else
                 return null;
-            keys[i] = tables[i].EpochKeyOf(part);
         }
 
         return keys;

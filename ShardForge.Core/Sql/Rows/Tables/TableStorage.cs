@@ -116,7 +116,7 @@ internal sealed class TableStorage
 
     /// <summary>Returns an epoch key; see <see cref="TableEpoch"/>. The keys are cached, because every commit needs them.</summary>
     public byte[] EpochKeyOf(int part) =>
-        (_epochKeys ??= new byte[]?[TableEpoch.PartCount])[part] ??= TableEpoch.KeyOf(Table.StorageId, part);
+        (_epochKeys ??= new byte[]?[TableEpoch.PartCount + TableEpoch.InnerPartCount])[part] ??= TableEpoch.KeyOf(Table, part);
 
     // ---- rows
 

@@ -23,26 +23,51 @@ internal sealed class DatabaseMove(SqlSession session, DdlContext context)
     public static bool IsAskedBy(Statement statement) =>
         statement is AlterDatabase { IsStep: false } alter && alter.Options.Any(Colocation.IsOption);
 
+    /// <summary>Moves a database to a narrower home for the cluster itself (R281), or continues such a move.</summary>
+    /// <remarks>It gives up rather than keep the database's writers waiting behind it for a lock.</remarks>
+    public static async Task NarrowAsync(SqlEngine engine, string name, SlotRange from, SlotRange to, CancellationToken cancellationToken)
+    {
+        using SqlSession mover = new(engine);
+        await RunAsync(mover, SqlParser.Parse("SET lock_timeout = '1s'")[0], cancellationToken).ConfigureAwait(false);
+        await RunAsync(mover, StepTo(to), cancellationToken).ConfigureAwait(false);
+        await MoveContentsAsync(mover, cancellationToken).ConfigureAwait(false);
+
+        // A rewrite loses the statistics, and nobody who could gather them knows of this one.
+        await RunAsync(mover, SqlParser.Parse("ANALYZE")[0], cancellationToken).ConfigureAwait(false);
+        await RunAsync(mover, StepTo(null), cancellationToken).ConfigureAwait(false);
+
+        ParsedStatement StepTo(SlotRange? home) =>
+            new(new AlterDatabase(0, name, []) { IsStep = true, Narrowing = (from, home) }, $"ALTER DATABASE {Identifiers.Quote(name)}");
+    }
+
     public async Task RunAsync(ParsedStatement parsed)
     {
         AlterDatabase alter = (AlterDatabase)parsed.Statement;
         SqlEngine engine = session.Engine.For(Check(alter));
         using (SqlSession owner = new(engine))
         {
-            owner.Settings.Current = session.Settings.Current;
-            await RunAsync(owner, parsed with { Statement = alter with { IsStep = true } }).ConfigureAwait(false);
+            (owner.Settings.Current, owner.Audit.Outer) = (session.Settings.Current, session.Audit);
+            await RunAsync(owner, parsed with { Statement = alter with { IsStep = true } }, context.Cancellation).ConfigureAwait(false);
         }
 
         // The owner of a database need not own its tables, so the administrator moves them.
         using SqlSession mover = new(engine);
-        await RunAsync(mover, SqlParser.Parse($"SET lock_timeout = '{session.Settings.Get("lock_timeout")}'")[0]).ConfigureAwait(false);
+        mover.Audit.Outer = session.Audit;
+        await RunAsync(mover, SqlParser.Parse($"SET lock_timeout = '{session.Settings.Get("lock_timeout")}'")[0], context.Cancellation)
+            .ConfigureAwait(false);
+        await MoveContentsAsync(mover, context.Cancellation).ConfigureAwait(false);
+    }
+
+    private static async Task MoveContentsAsync(SqlSession mover, CancellationToken cancellationToken)
+    {
+        SqlEngine engine = mover.Engine;
 
         // An object that is renamed before its step is found again in the next round.
-        while (StepsFor(await engine.Catalogs.ReadLatestAsync(engine.Client, context.Cancellation).ConfigureAwait(false)).ToArray()
-            is [_, ..] steps)
+        while (StepsFor(await engine.Catalogs.ReadLatestAsync(engine.Client, cancellationToken).ConfigureAwait(false), engine.Homes)
+            .ToArray() is [_, ..] steps)
         {
             foreach (ParsedStatement step in steps)
-                await RunAsync(mover, step).ConfigureAwait(false);
+                await RunAsync(mover, step, cancellationToken).ConfigureAwait(false);
         }
     }
 
@@ -69,10 +94,8 @@ internal sealed class DatabaseMove(SqlSession session, DdlContext context)
             : throw new SqlException(SqlState.NotInRequiredState, $"database \"{alter.Name}\" must accept connections while it is moved");
     }
 
-    private IEnumerable<ParsedStatement> StepsFor(CatalogImage catalog)
+    private static IEnumerable<ParsedStatement> StepsFor(CatalogImage catalog, Homes homes)
     {
-        Homes homes = session.Engine.Homes;
-
         // A table's placement may follow that of its parent, which is usually the older one.
         foreach (Table table in catalog.Tables.Where(static each => !SchemaNames.IsTemporary(each.Schema)).OrderBy(static each => each.Id))
         {
@@ -94,10 +117,9 @@ internal sealed class DatabaseMove(SqlSession session, DdlContext context)
         static string Quote(string schema, string name) => $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}";
     }
 
-    private async Task RunAsync(SqlSession inner, ParsedStatement step)
+    private static async Task RunAsync(SqlSession inner, ParsedStatement step, CancellationToken cancellationToken)
     {
-        inner.Audit.Outer = session.Audit;
-        using ScriptRun script = new(inner, new PreparedText([step], parameterNames: null), [], context.Cancellation);
+        using ScriptRun script = new(inner, new PreparedText([step], parameterNames: null), [], cancellationToken);
         while (await script.NextAsync().ConfigureAwait(false) is not null)
         {
             // The statement has no rows.

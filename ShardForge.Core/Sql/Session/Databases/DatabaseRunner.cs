@@ -250,7 +250,15 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
             new Ownership(context).Give(NamedObject.Database(old.Id, old.Name), owner);
         }
 
-        if (alter.IsStep)
+        if (alter.Narrowing is var (from, to))
+        {
+            // An administrator may have chosen another home since the move was decided.
+            if (to is null)
+                database = database with { FormerHome = null };
+            else if (old.FormerHome is null && Homes.Of(context.Catalog.Cluster, old) == from)
+                database = database with { Home = to, FormerHome = from };
+        }
+        else if (alter.IsStep)
         {
             CatalogImage contents = session.Engine.Catalogs.Of(context.Catalog, old.Id);
             database = database with { Home = context.Homes.ForTable(contents, options.Colocation ?? true) };

@@ -5,6 +5,11 @@ internal sealed record AlterDatabase(int Position, string Name, IReadOnlyList<Op
 {
     /// <summary>Whether this is the first step of a change of <c>colocation</c>, which only stores the new home.</summary>
     public bool IsStep { get; init; }
+
+    /// <summary>
+    /// The homes of a move that the cluster makes by itself, for the step that begins it. The step that ends it has no new home.
+    /// </summary>
+    public (SlotRange From, SlotRange? To)? Narrowing { get; init; }
 }
 
 /// <summary>
