@@ -187,13 +187,13 @@ public sealed partial record ShardForgeConfig
     public bool? Enlist { get; init; }
 
     /// <summary>
-    /// The initial number of shards, 1 to 4,096, used only when the cluster is formed. Shards are split later as they grow. Default 8.
+    /// The initial number of shards, 1 to 4,096, used only when the cluster is formed. More are added as needed. Default 8.
     /// </summary>
     public int ShardCount { get; init; } = 8;
 
     /// <summary>
-    /// The size in bytes above which a shard is split automatically: at least 64 KiB, or null for never. Set the same value on all nodes,
-    /// since the shard's leader decides. Default 10 GiB.
+    /// The size in bytes above which a shard is split automatically: at least 64 KiB. With null, no shard is split automatically, not even
+    /// for more nodes. Set the same value on all nodes, since the leaders decide. Default 10 GiB.
     /// </summary>
     public long? MaxShardBytes { get; init; } = 10L * 1024 * 1024 * 1024;
 

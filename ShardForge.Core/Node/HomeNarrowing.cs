@@ -8,6 +8,7 @@ using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Session;
 using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax;
+using ShardForge.Sql.Types;
 
 namespace ShardForge.Node;
 
