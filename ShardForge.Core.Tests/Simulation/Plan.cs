@@ -135,6 +135,7 @@ internal sealed record Plan
                 .. workloads.Where(_ => isAimed).SelectMany(static each => each.Faults),
                 .. Some(Lane.Operator, isOperated || (!isGentle && dice.OneIn(5)) ? dice.Between(1, 3) : 0,
                     isOperated ? turn / 3 : dice.Below(1_000)),
+                .. (nodes > 3 || hasTenants) && dice.OneIn(2) ? [Hotspots.Name] : Array.Empty<string>(),
                 .. dice.OneIn(5) && !chosen.HasFlag(Setup.Cold) ? ["disaster"] : Array.Empty<string>(),
                 .. Some(Lane.Lasting, !isGentle && dice.OneIn(3) ? 1 : 0, turn),
                 .. Some(Lane.Decay, dice.OneIn(3) ? 1 : 0, turn),
@@ -179,7 +180,7 @@ internal sealed record Plan
         ShardCount = Shards,
         HistoryWindow = HistoryWindow,
         OperationTimeout = OperationTimeout,
-        MaxShardBytes = MaxShardBytes,
+        MaxShardBytes = MaxShardBytes ?? (Faults.Contains(Hotspots.Name) ? 1L << 30 : null),
         MemoryBytes = dice.Pick<long?>(null, null, 256 << 20),
         MoveBytesPerSecond = dice.Pick<long?>(null, 1 << 20),
         StorageEngine = MixesEngines && machine.Disk.TakesOtherEngine ? StorageEngines.InMemory()

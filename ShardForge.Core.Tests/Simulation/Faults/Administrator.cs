@@ -1,6 +1,5 @@
 using System.Data.Common;
 using ShardForge.Admin;
-using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Tests.Simulation;
 
@@ -22,8 +21,7 @@ internal static class Administrator
         {
             0 => db.SplitShardAsync(dice.Letters(4)),
             1 => db.SplitShardAsync(dice.Below(shards.Count + 2), firstSlot: dice.Below(Slot.Count)),
-            2 or 3 when HomeCells.OfDefault.First + dice.Below(HomeCells.OfDefault.Count) is var at =>
-                db.SplitShardAsync(shards.First(shard => shard.LastSlot >= at).ShardId, at),
+            2 or 3 => SplitHomeAsync(db, dice),
             _ => db.SplitShardAsync(dice.Pick(shards).ShardId),
         });
 
@@ -98,6 +96,14 @@ internal static class Administrator
             await client.CloseSessionAsync();
             return true;
         }, World.RecoveryLimit);
+    }
+
+    // A home is so narrow that a cut at any slot would hardly ever go through it.
+    private static async Task SplitHomeAsync(ShardForgeCluster db, Dice dice)
+    {
+        SlotSpan home = dice.Pick(await db.Admin.GetDatabasesAsync()).Home;
+        int at = dice.Between(home.First, home.Last);
+        await db.SplitShardAsync(db.GetStatus().Shards.First(shard => shard.LastSlot >= at).ShardId, at);
     }
 
     /// <summary>Gives a command to some member, which may refuse it.</summary>

@@ -64,6 +64,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("neglect", Lane.Standing, 1, Neglect.StrikeAsync),
         new("transfer", Lane.Administrator, 3, Administrator.TransferLeadershipAsync),
         new("split", Lane.Administrator, 2, Administrator.SplitAsync),
+        new(Hotspots.Name, Lane.Administrator, 0, Hotspots.StrikeAsync),
         new("compact", Lane.Administrator, 1, Administrator.CompactAsync),
         new("purge", Lane.Administrator, 1, Purges.StartAsync),
         new("check", Lane.Administrator, 1, Administrator.CheckAsync),

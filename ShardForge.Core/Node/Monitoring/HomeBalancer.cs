@@ -49,6 +49,8 @@ internal sealed class HomeBalancer(NodeCore core, OpenReplicas replicas, NodeMon
         await _narrowed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
+    internal static bool HasLasted(long since) => Stopwatch.GetElapsedTime(since) >= s_patience;
+
     private async Task RunRoundAsync()
     {
         if (replicas.FindGroup(ShardId.Metadata) is not { Status.IsLeader: true } || core.Metadata.State.Nodes.Count < 2)
@@ -150,8 +152,9 @@ internal sealed class HomeBalancer(NodeCore core, OpenReplicas replicas, NodeMon
     {
         if (!isWanted && !isUnderWay)
             _wantedSince.Remove(step);
-        return isWanted && !_wantedSince.TryAdd(step, Stopwatch.GetTimestamp())
-            && Stopwatch.GetElapsedTime(_wantedSince[step]) >= s_patience;
+        else if (isWanted)
+            _wantedSince.TryAdd(step, Stopwatch.GetTimestamp());
+        return isWanted && HasLasted(_wantedSince[step]);
     }
 
     private async Task NarrowAsync(SlotRange[] crowded, long bytesMax)
