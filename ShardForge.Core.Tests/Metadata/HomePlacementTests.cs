@@ -69,7 +69,7 @@ public sealed class HomePlacementTests
     [TestCase(false)]
     public void The_shards_of_a_home_stay_together_until_their_nodes_run_short(bool ofCpu)
     {
-        SlotRange home = SlotRange.Part(0, 4) with { Last = SlotRange.Part(2, 4).Last };
+        SlotRange home = SlotRange.Part(1, 4) with { Last = SlotRange.All.Last };
         (_state, _homes) = (Form(6), [(home, 1_000)]);
         Settle();
         Assert.That((LeadersOf(home).Length, CountHosts(home)), Is.EqualTo((1, 3)));

@@ -27,9 +27,7 @@ internal static class SpreadAdvice
 
     private static bool IsPlaced(Table table) => table.PrimaryKey.PlacedBy.Count > 0;
 
-    private static bool IsNumbered(Table table) => KeyOf(table) is [var key]
-        && (key.Identity is IdentityKind.Always or IdentityKind.ByDefault
-            || key.Default?.Contains("nextval", StringComparison.Ordinal) == true);
+    private static bool IsNumbered(Table table) => KeyOf(table) is [{ SequenceId: not null }];
 
     private static Column[] KeyOf(Table table) =>
         [.. table.PrimaryKey.Columns.Select(part => table.Columns[table.IndexOfColumn(part.ColumnId)])];
