@@ -52,9 +52,10 @@ internal sealed class NodeCosts
 
     public void Move(string from, string to, double work) => (_costs[from], _costs[to]) = (this[from] - work, this[to] + work);
 
-    /// <summary>Whether a replica may move to even out the nodes' numbers of replicas, because the load gets no less even.</summary>
+    /// <summary>Whether a replica may move to even out the nodes' numbers of replicas, because the load gets more even too.</summary>
     public bool MayMove(ShardInfo shard, RaftMember replica, string to) => !_layout.IsPlacedByLoad(shard.Shard)
-        || (replica.Replica != shard.PreferredLeader && this[to] + (_layout.RateOf(shard.Shard) * FollowerShare) < this[replica.NodeId]);
+        || (replica.Replica != shard.PreferredLeader
+            && this[to] + (_layout.RateOf(shard.Shard) * FollowerShare) <= (1 - Tolerance) * this[replica.NodeId]);
 
     /// <summary>Ranks the replicas of a shard that has one too many. The one with the highest rank is removed.</summary>
     /// <remarks>A move begins with an addition, and does not record where it comes from. So the newest replica is kept.</remarks>

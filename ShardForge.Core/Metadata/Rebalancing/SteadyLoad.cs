@@ -7,6 +7,9 @@ internal sealed class SteadyLoad
     /// <summary>A leader needs two samples of a shard before it reports a rate, and the report takes a moment to arrive.</summary>
     private const int RoundsToSettle = 13;
 
+    /// <summary>Each change of the leader begins that wait again, and a shard that looked idle meanwhile would move once more.</summary>
+    private const int RoundsToForget = 120;
+
     private const double NewShare = 0.1;
 
     private readonly Dictionary<string, double> _cpu = new(StringComparer.Ordinal);
@@ -41,7 +44,7 @@ internal sealed class SteadyLoad
                 (known.Bytes, known.SeenAt) = (now.Work.Bytes, _round);
             }
 
-            if (known.SeenAt > 0 && _round - known.SeenAt <= RoundsToSettle)
+            if (known.SeenAt > 0 && _round - known.SeenAt <= RoundsToForget)
                 shards.Add((now.Node ?? HomeLayout.PreferredNodeOf(shard), new(shard.Shard.Value, (long)known.Rate, known.Bytes)));
         }
 
