@@ -13,10 +13,11 @@ public sealed class HomePlacementTests
     private (SlotRange Slots, long Rate)[] _homes = [];
     private Func<string, double> _cpu = null!;
     private long _bytes, _spreadRate;
-    private bool _isDiskLow, _isPlaced;
+    private string? _lowOnDisk;
+    private bool _isPlaced;
 
     private ClusterLoad Load => new([.. _homes.Select(static home => home.Slots)], _state.Nodes.ToDictionary(static node => node.NodeId,
-        node => new NodeWork(_cpu(node.NodeId), _isDiskLow,
+        node => new NodeWork(_cpu(node.NodeId), node.NodeId == _lowOnDisk,
         [
             .. _state.Shards.Where(shard => HomeLayout.PreferredNodeOf(shard) == node.NodeId)
                 .Select(shard => new ShardWork(shard.Shard.Value, RateOf(shard.Slots), _bytes)),
@@ -31,7 +32,7 @@ public sealed class HomePlacementTests
     public void Reset()
     {
         (_state, _homes, _cpu, _bytes, _spreadRate) = (Form(3), [], static _ => 0.1, 1_000, 0);
-        (_isDiskLow, _isPlaced) = (false, false);
+        (_lowOnDisk, _isPlaced) = (null, false);
     }
 
     [TestCase(100, 1_000, "n2")]
@@ -78,12 +79,12 @@ public sealed class HomePlacementTests
         Assert.That(Settle(), Is.Zero, "an idle home is not taken apart");
 
         string leader = LeadersOf(home)[0];
-        (_homes, _cpu, _isDiskLow) = ([(home, 1_000)], node => ofCpu && node == leader ? 0.75 : 0.1, !ofCpu);
+        (_homes, _cpu, _lowOnDisk) = ([(home, 1_000)], node => ofCpu && node == leader ? 0.75 : 0.1, ofCpu ? null : leader);
         Settle();
         Assert.That(LeadersOf(home), Has.Length.GreaterThan(1));
         Assert.That(CountHosts(home), Is.GreaterThan(3));
 
-        (_cpu, _isDiskLow) = (static _ => 0.1, false);
+        (_cpu, _lowOnDisk) = (static _ => 0.1, null);
         Settle();
         Assert.That(LeadersOf(home), Has.Length.GreaterThan(1), "the release is stored");
         _state = ClusterStateCodec.Decode(ClusterStateCodec.Encode(_state));

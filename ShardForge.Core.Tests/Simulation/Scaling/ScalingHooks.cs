@@ -1,8 +1,6 @@
 using System.Buffers;
 using ShardForge.Common;
-using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
-using ShardForge.Node.Monitoring;
 using ShardForge.Replication.Apply;
 using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
@@ -23,11 +21,6 @@ internal static class ScalingHooks
         Cpu.Charge(Effort.Fsync);
         Scheduler.Sleep(s_fsync);
     }
-
-    // A burst stands for a second of full load, and so does its rate. What an idle shard does is not multiplied.
-    [Hook(typeof(LoadSampler), "get_" + nameof(LoadSampler.Shards), Kind = HookKind.Wraps)]
-    public static IReadOnlyList<ShardWork> PretendRates(LoadSampler sampler) =>
-        [.. HookAttribute.Original(sampler).Shards.Select(static shard => shard.Rate < 5 ? shard : shard with { Rate = 100 * shard.Rate })];
 
     [Hook(typeof(FrameReader), "Handle", Kind = HookKind.Observes)]
     public static void CountFrame(object reader, in FrameHeader header, in ReadOnlySequence<byte> payload)

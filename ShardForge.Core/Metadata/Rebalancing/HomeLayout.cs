@@ -103,6 +103,9 @@ internal sealed class HomeLayout
     /// <summary>Whether the load decides where a shard's replicas go, and not their numbers on the nodes alone.</summary>
     public bool IsPlacedByLoad(ShardId shard) => FollowsLoad && RateOf(shard) >= Home.BusyRate;
 
+    /// <summary>Whether a shard of a released home should have no replica on a node, because that is short of disk space.</summary>
+    public bool Avoids(ShardInfo shard, string nodeId) => shard.IsReleased && Load.Nodes.GetValueOrDefault(nodeId) is { IsDiskLow: true };
+
     /// <summary>Whether a shard's replicas must not be moved to even out the nodes' numbers of replicas.</summary>
     public bool HoldsReplicas(ShardId shard) => !_isKnown || _byShard.GetValueOrDefault(shard) is { Shards.Length: > 1 };
 

@@ -69,6 +69,8 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
 
         // The load of a node that takes part in a move is about to change.
         ShardInfo[] moving = [.. State.Shards.Where(IsMoving)];
+        if (moving.Length == 0 && PlanForDisk() is { } forDisk)
+            return [forDisk];
         HashSet<string> engaged = [.. layout.Hosts.Select(static node => node.NodeId)
             .Where(node => Array.Exists(moving, shard => layout.IsPlacedByLoad(shard.Shard) && shard.Group.IsOn(node)))];
         HashSet<Home> movable = [.. Movable];
@@ -133,6 +135,16 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
     private static IEnumerable<PreferLeaderCommand> Move(Home home, string node) =>
         home.Shards.Where(shard => HomeLayout.PreferredNodeOf(shard) != node)
             .Select(shard => new PreferLeaderCommand(shard.Shard, shard.Group.ReplicaOn(node)!.Value.Replica));
+
+    // The numbers of replicas may be even, although all the data is in those of one home.
+    private AddReplicaCommand? PlanForDisk() => (
+        from shard in State.Shards
+        from replica in shard.Group.Replicas
+        where layout.Avoids(shard, replica.NodeId) && shard.Group.Replicas.All(each => Reports.ContainsKey(each.NodeId))
+        from node in layout.Hosts.Select(static host => host.NodeId)
+        where !shard.Group.IsOn(node) && !Reports[node].IsDiskLow && ZoneOf(node) == ZoneOf(replica.NodeId)
+        orderby State.Shards.Count(other => other.IsReleased && other.Group.IsOn(node))
+        select new AddReplicaCommand(shard.Shard, shard.Group.PlacementEpoch, node)).FirstOrDefault();
 
     private bool IsSettled(Home unit) => !Array.Exists(unit.Shards, shard => layout.Load.Unsettled.Contains(shard.Shard));
 

@@ -53,14 +53,16 @@ internal sealed class NodeCosts
     public void Move(string from, string to, double work) => (_costs[from], _costs[to]) = (this[from] - work, this[to] + work);
 
     /// <summary>Whether a replica may move to even out the nodes' numbers of replicas, because the load gets more even too.</summary>
-    public bool MayMove(ShardInfo shard, RaftMember replica, string to) => !_layout.IsPlacedByLoad(shard.Shard)
-        || (replica.Replica != shard.PreferredLeader
-            && this[to] + (_layout.RateOf(shard.Shard) * FollowerShare) <= (1 - Tolerance) * this[replica.NodeId]);
+    public bool MayMove(ShardInfo shard, RaftMember replica, string to) => !_layout.Avoids(shard, to)
+        && (!_layout.IsPlacedByLoad(shard.Shard) || (replica.Replica != shard.PreferredLeader
+            && this[to] + (_layout.RateOf(shard.Shard) * FollowerShare) <= (1 - Tolerance) * this[replica.NodeId]));
 
     /// <summary>Ranks the replicas of a shard that has one too many. The one with the highest rank is removed.</summary>
     /// <remarks>A move begins with an addition, and does not record where it comes from. So the newest replica is kept.</remarks>
     public double RankToRemove(ShardInfo shard, RaftMember replica)
     {
+        if (_layout.Avoids(shard, replica.NodeId))
+            return double.MaxValue;
         if (!_layout.IsPlacedByLoad(shard.Shard))
             return 0;
         RaftMember newest = shard.Group.Replicas.MaxBy(static each => each.Replica.Value);
