@@ -165,7 +165,8 @@ public sealed class ColocationTests
         Assert.That(
             ShardForge.Sql.Session.Databases.SpreadAdvice.For(
                 await node.Node.Sql.Catalogs.ReadLatestAsync(node.Node.Client, default), "Shop", "n1"),
-            gains ? Does.Contain("`alter database \"Shop\" colocation by_parent`") : (NUnit.Framework.Constraints.IResolveConstraint)Is.Null);
+            gains ? Does.Contain("`alter database \"Shop\" colocation by_parent`")
+                : (NUnit.Framework.Constraints.IResolveConstraint)Is.Null);
     }
 
     [Test]
