@@ -1,0 +1,138 @@
+using System.Transactions;
+using Microsoft.AspNetCore.OutputCaching;
+using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.DependencyInjection;
+using ShardForge.Testing;
+
+namespace ShardForge.Tests.AspNetCore;
+
+/// <summary>Races and failures of the caches, with two copies on a test cluster.</summary>
+public sealed class CacheTests
+{
+    private ShardForgeTestCluster _cluster = null!;
+    private ServiceProvider _first = null!, _second = null!;
+
+    private HybridCache First => _first.GetRequiredService<HybridCache>();
+
+    private HybridCache Second => _second.GetRequiredService<HybridCache>();
+
+    [SetUp]
+    public async Task StartAsync()
+    {
+        _cluster = await ShardForgeTestCluster.StartAsync(new ShardForgeTestClusterOptions { OperationTimeout = TimeSpan.FromSeconds(3) });
+        (_first, _second) = (Copy(0), Copy(1));
+
+        ServiceProvider Copy(int node) => new ServiceCollection().AddLogging().AddSingleton(_cluster[node]).AddShardForgeOutputCache()
+            .AddShardForgeHybridCache().Services.BuildServiceProvider();
+    }
+
+    [TearDown]
+    public async Task StopAsync()
+    {
+        await _first.DisposeAsync();
+        await _second.DisposeAsync();
+        await _cluster.DisposeAsync();
+    }
+
+    [Test]
+    public async Task A_value_whose_tag_is_removed_during_its_load_is_not_served_again([Values("red", "*")] string tag)
+    {
+        await First.GetOrCreateAsync("key", async token =>
+        {
+            await Second.RemoveByTagAsync(tag, token);
+            return "old";
+        }, tags: ["red"]);
+
+        Assert.That(await GetAsync(Second, "new"), Is.EqualTo("new"));
+        await Copies.UntilAsync(async () => await GetAsync(First, "newer") == "new");
+    }
+
+    [Test]
+    public async Task A_call_after_a_removal_does_not_share_a_load_from_before_it()
+    {
+        TaskCompletionSource begun = new(), release = new();
+        ValueTask<string> early = First.GetOrCreateAsync("key", async _ =>
+        {
+            begun.SetResult();
+            await release.Task;
+            return "old";
+        });
+        await begun.Task;
+        await First.RemoveAsync("key");
+        Task<string> late = GetAsync(First, "new");
+        release.SetResult();
+        Assert.That((await early, await late), Is.EqualTo(("old", "new")));
+    }
+
+    [Test]
+    public async Task Concurrent_callers_share_one_load_but_no_mutable_instance()
+    {
+        int loads = 0;
+        List<int>[] values = await Task.WhenAll(Enumerable.Range(0, 20).Select(_ =>
+            First.GetOrCreateAsync("key", _ => ValueTask.FromResult<List<int>>([Interlocked.Increment(ref loads)])).AsTask()));
+        Assert.That(values.Select(static value => value.Single()), Is.All.EqualTo(1));
+        Assert.That(values.Distinct().Count(), Is.EqualTo(20));
+    }
+
+    [Test]
+    public async Task A_caller_loads_for_itself_when_the_one_that_it_waits_for_cancels()
+    {
+        using CancellationTokenSource cancel = new();
+        Task<string> leader = First.GetOrCreateAsync("key", static async token =>
+        {
+            await Task.Delay(Timeout.Infinite, token);
+            return "never";
+        }, cancellationToken: cancel.Token).AsTask();
+        Task<string> follower = GetAsync(First, "own");
+        await cancel.CancelAsync();
+        Assert.That(await follower, Is.EqualTo("own"));
+        await Assert.CatchAsync<OperationCanceledException>(() => leader);
+    }
+
+    [Test]
+    public async Task Null_is_cached_as_null()
+    {
+        await First.SetAsync<string?>("key", null);
+        Assert.That(await GetAsync(Second, "loaded"), Is.Null);
+    }
+
+    [Test]
+    public async Task A_value_that_is_set_only_in_memory_stays_there()
+    {
+        await First.SetAsync("key", "local", new() { Flags = HybridCacheEntryFlags.DisableDistributedCache });
+        Assert.That(await GetAsync(Second, "loaded"), Is.EqualTo("loaded"));
+        Assert.That(await GetAsync(First, "loaded"), Is.EqualTo("local"));
+    }
+
+    [Test]
+    public async Task A_removal_holds_although_its_transaction_scope_fails()
+    {
+        await First.SetAsync("key", "old");
+        using (new TransactionScope(TransactionScopeAsyncFlowOption.Enabled))
+            await Second.RemoveAsync("key");
+        Assert.That(await GetAsync(Second, "new"), Is.EqualTo("new"));
+    }
+
+    [Test]
+    public async Task A_copy_that_is_cut_off_stops_serving_from_memory()
+    {
+        await First.SetAsync("key", "old");
+        _cluster.Isolate(0);
+        await Copies.UntilAsync(async () => await GetAsync(First, "loaded") == "loaded");
+    }
+
+    [Test]
+    public async Task A_response_whose_tag_is_evicted_while_it_is_rendered_is_not_served()
+    {
+        IOutputCacheStore first = _first.GetRequiredService<IOutputCacheStore>(), second = _second.GetRequiredService<IOutputCacheStore>();
+        Assert.That(await first.GetAsync("page", CancellationToken.None), Is.Null);
+        await second.EvictByTagAsync("red", CancellationToken.None);
+        await first.SetAsync("page", [1], ["red"], TimeSpan.FromHours(1), CancellationToken.None);
+        Assert.That(await first.GetAsync("page", CancellationToken.None), Is.Null);
+        await first.SetAsync("page", [2], ["red"], TimeSpan.FromHours(1), CancellationToken.None);
+        Assert.That(await second.GetAsync("page", CancellationToken.None), Is.EqualTo(new byte[] { 2 }));
+    }
+
+    private static Task<string> GetAsync(HybridCache cache, string loaded) =>
+        cache.GetOrCreateAsync("key", _ => ValueTask.FromResult(loaded)).AsTask();
+}

@@ -1,0 +1,85 @@
+using System.Text;
+using System.Transactions;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Microsoft.Extensions.Logging;
+using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Testing;
+
+namespace ShardForge.AspNetCore;
+
+/// <summary>The keys below <c>aspnetcore/</c>, which the backplane and the caches use apart from the caller's transaction.</summary>
+internal sealed class SharedKeys(IServiceProvider services)
+{
+    private const int WriteAttemptsMax = 3;
+
+    // Tests that have a database each must not see each other's messages and cached responses.
+    private readonly string _root = services.GetService<ShardForgeTestDatabase>() is { } test ? $"aspnetcore/{test.Name}/" : "aspnetcore/";
+
+    public ShardForgeCluster Node { get; } = services.GetService<ShardForgeCluster>() ?? throw new InvalidOperationException(
+        "ShardForge's backplane and caches need a node. Call AddShardForge, or leave them out while ShardForge:Enabled is false.");
+
+    public ILogger Logger { get; } = services.GetService<ILoggerFactory>()?.CreateLogger("ShardForge.AspNetCore") ?? NullLogger.Instance;
+
+    public string Application { get; } = services.GetService<IHostEnvironment>()?.ApplicationName ?? "";
+
+    /// <summary>Starts a loop that inherits neither the transaction nor the leadership of the call that happens to be first.</summary>
+    public static Task StartLoop(Func<Task> loop)
+    {
+        using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
+        return Task.Run(loop, CancellationToken.None);
+    }
+
+    public byte[] KeyOf(string path) => Encoding.UTF8.GetBytes(_root + path);
+
+    public async Task<byte[]?> GetAsync(byte[] key, CancellationToken cancellationToken)
+    {
+        using TransactionScope apart = new(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
+        return await Node.GetAsync(key, options: null, cancellationToken).ConfigureAwait(false);
+    }
+
+    public async Task<byte[]?[]> GetManyAsync(ReadOnlyMemory<byte>[] keys, Timestamp? at, CancellationToken cancellationToken)
+    {
+        using TransactionScope apart = new(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
+        return keys.Length == 0 ? []
+            : await Node.GetManyAsync(keys, new ReadOptions { AtTimestamp = at }, cancellationToken).ConfigureAwait(false);
+    }
+
+    /// <summary>Writes the batch exactly once, also if a leader fails meanwhile.</summary>
+    public async Task WriteAsync(WriteBatch batch, CancellationToken cancellationToken)
+    {
+        using TransactionScope apart = new(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
+        for (int attempt = 1; ; attempt++)
+        {
+            try
+            {
+                await Node.WriteAsync(batch, cancellationToken).ConfigureAwait(false);
+                return;
+            }
+            catch (OutcomeUnknownException unknown) when (attempt < WriteAttemptsMax)
+            {
+                if (await TryResolveAsync(unknown, cancellationToken).ConfigureAwait(false) is not { } isWritten)
+                    throw;
+                if (isWritten)
+                    return;
+            }
+            catch (ShardForgeException error) when (error.IsTransient && attempt < WriteAttemptsMax)
+            {
+                // Nothing was written, and the attempt has waited for a leader.
+            }
+        }
+    }
+
+    private static async Task<bool?> TryResolveAsync(OutcomeUnknownException unknown, CancellationToken cancellationToken)
+    {
+        try
+        {
+            return await unknown.ResolveAsync(cancellationToken).ConfigureAwait(false);
+        }
+        catch (ShardForgeException)
+        {
+            // This error would tell the caller that nothing was written.
+            return null;
+        }
+    }
+}

@@ -1,0 +1,114 @@
+using System.Buffers;
+using System.Collections.Concurrent;
+using System.Diagnostics;
+using Microsoft.AspNetCore.SignalR;
+using Microsoft.AspNetCore.SignalR.Protocol;
+
+namespace ShardForge.AspNetCore.SignalR;
+
+/// <summary>Calls of clients' methods that have a result, where the caller and the client may be on different copies.</summary>
+/// <remarks>
+/// The client's copy does not know the result's type, so it passes the result on as raw bytes, and the caller parses them. While it waits,
+/// the caller asks whether any copy still has the call. None has if the connection never existed, or its copy has died.
+/// </remarks>
+internal sealed class ClientResults(Backplane backplane, IReadOnlyList<IHubProtocol> protocols)
+{
+    private static readonly TimeSpan s_probeInterval = TimeSpan.FromSeconds(3), s_silenceMax = TimeSpan.FromSeconds(12);
+
+    private readonly ConcurrentDictionary<string, Call> _calls = new(StringComparer.Ordinal);
+
+    // The calls that clients of this copy have to answer, with the id of the connection.
+    private readonly ConcurrentDictionary<string, string> _asked = new(StringComparer.Ordinal);
+
+    public bool IsAsked(string id) => _asked.ContainsKey(id);
+
+    public void NoteAsked(string id, string connectionId) => _asked[id] = connectionId;
+
+    /// <summary>Sends a call with <paramref name="send"/>, which gets its id, and waits for the result.</summary>
+    public async Task<T> InvokeAsync<T>(string connectionId, Func<string, Task> send, CancellationToken cancellationToken)
+    {
+        string id = Guid.NewGuid().ToString("N");
+        Call call = _calls[id] = new Call();
+        try
+        {
+            await send(id).ConfigureAwait(false);
+            for (call.Hear(); !await call.WaitAsync(s_probeInterval, cancellationToken).ConfigureAwait(false);)
+            {
+                if (IsAsked(id))
+                    continue;
+                if (call.Silence > s_silenceMax)
+                    throw new IOException($"Connection '{connectionId}' does not exist.");
+                await backplane.SendAsync(new Envelope(EnvelopeKind.Probe, []) { Name = id }, cancellationToken).ConfigureAwait(false);
+            }
+
+            if (await call.Result.Task.ConfigureAwait(false) is not { } result)
+                throw new IOException($"Connection '{connectionId}' disconnected.");
+            (string protocol, byte[] bytes) = result.Single();
+            ReadOnlySequence<byte> input = new(bytes);
+            protocols.First(each => each.Name == protocol).TryParseMessage(ref input, new ResultBinder(typeof(T)), out HubMessage? message);
+            return message is CompletionMessage { Error: null } completion ? (T)completion.Result!
+                : throw new HubException((message as CompletionMessage)?.Error);
+        }
+        finally
+        {
+            _calls.TryRemove(id, out _);
+        }
+    }
+
+    public Task CompleteAsync(HubConnectionContext connection, CompletionMessage result) =>
+        _asked.TryRemove(KeyValuePair.Create(result.InvocationId!, connection.ConnectionId))
+            ? AnswerAsync(EnvelopeKind.Result, result.InvocationId!,
+                new(StringComparer.Ordinal) { [connection.Protocol.Name] = connection.Protocol.GetMessageBytes(result).ToArray() })
+            : Task.CompletedTask;
+
+    public Task DisconnectAsync(string connectionId) => Task.WhenAll(_asked
+        .Where(each => each.Value == connectionId && _asked.TryRemove(each)).Select(each => AnswerAsync(EnvelopeKind.Result, each.Key)));
+
+    public void Receive(Envelope envelope)
+    {
+        if (envelope.Kind == EnvelopeKind.Probe && IsAsked(envelope.Name!))
+            _ = AnswerAsync(EnvelopeKind.Waiting, envelope.Name!);
+        else if (envelope.Kind == EnvelopeKind.Waiting)
+            _calls.GetValueOrDefault(envelope.Name!)?.Hear();
+        else if (envelope.Kind == EnvelopeKind.Result)
+            _calls.GetValueOrDefault(envelope.Name!)?.Result.TrySetResult(envelope.Messages);
+    }
+
+    // If the answer cannot be sent, the caller fails for the silence.
+    private async Task AnswerAsync(EnvelopeKind kind, string id, Dictionary<string, byte[]>? messages = null)
+    {
+        Envelope answer = new(kind, []) { Name = id, Messages = messages };
+        if (_calls.ContainsKey(id))
+            Receive(answer);
+        else
+            await backplane.SendAsync(answer, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+
+    private sealed class Call
+    {
+        private long _heardAt;
+
+        /// <summary>The client's completion message by the name of its protocol, or null if the client has disconnected.</summary>
+        public TaskCompletionSource<Dictionary<string, byte[]>?> Result { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public TimeSpan Silence => Stopwatch.GetElapsedTime(Volatile.Read(ref _heardAt));
+
+        public void Hear() => Volatile.Write(ref _heardAt, Stopwatch.GetTimestamp());
+
+        public async Task<bool> WaitAsync(TimeSpan limit, CancellationToken cancellationToken)
+        {
+            await ((Task)Result.Task).WaitAsync(limit, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            cancellationToken.ThrowIfCancellationRequested();
+            return Result.Task.IsCompleted;
+        }
+    }
+
+    private sealed class ResultBinder(Type type) : IInvocationBinder
+    {
+        public Type GetReturnType(string invocationId) => type;
+
+        public IReadOnlyList<Type> GetParameterTypes(string methodName) => throw new NotSupportedException();
+
+        public Type GetStreamItemType(string streamId) => throw new NotSupportedException();
+    }
+}

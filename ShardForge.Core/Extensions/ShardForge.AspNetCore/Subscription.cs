@@ -1,0 +1,111 @@
+using System.Diagnostics;
+using Microsoft.Extensions.Logging;
+
+namespace ShardForge.AspNetCore;
+
+/// <summary>Follows the values that are put below a prefix, in commit order, and resumes without a gap after a failure.</summary>
+/// <param name="keys">The store.</param>
+/// <param name="path">The prefix.</param>
+/// <param name="receive">Takes a key and its value. It must not block.</param>
+/// <param name="restart">Is called when the feed begins at the present, at first and after it has missed values.</param>
+internal sealed partial class Subscription(SharedKeys keys, string path, Action<byte[], byte[]> receive, Action restart)
+    : IAsyncDisposable
+{
+    private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(250), s_stalenessMax = TimeSpan.FromSeconds(5);
+
+    private readonly CancellationTokenSource _stopping = new();
+    private readonly TaskCompletionSource _opened = new(TaskCreationOptions.RunContinuationsAsynchronously);
+    private readonly Lock _gate = new();
+    private volatile Task? _loop;
+    private long _heardAt;
+
+    /// <summary>Whether the feed has delivered a value or a progress mark within the last five seconds.</summary>
+    public bool IsCurrent => Volatile.Read(ref _heardAt) is not 0 and var at && Stopwatch.GetElapsedTime(at) < s_stalenessMax;
+
+    /// <summary>Starts the feed at the first call.</summary>
+    /// <returns>A task after which every write is delivered.</returns>
+    public Task OpenAsync()
+    {
+        if (_loop is null)
+        {
+            lock (_gate)
+                _loop ??= SharedKeys.StartLoop(RunAsync);
+        }
+
+        return _opened.Task;
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        Task loop;
+        lock (_gate)
+            loop = _loop ??= Task.CompletedTask;
+        if (!_stopping.IsCancellationRequested)
+            await _stopping.CancelAsync().ConfigureAwait(false);
+        await loop.ConfigureAwait(false);
+        _opened.TrySetCanceled(CancellationToken.None);
+        _stopping.Dispose();
+    }
+
+    private async Task RunAsync()
+    {
+        FeedPosition position = FeedPosition.Now;
+        bool isFailing = false;
+        while (!_stopping.IsCancellationRequested)
+        {
+            try
+            {
+                await foreach (ChangeSet set in keys.Node
+                    .WatchAsync(KeyRange.Prefix(keys.KeyOf(path)), position, options: null, _stopping.Token).ConfigureAwait(false))
+                {
+                    if (position == FeedPosition.Now)
+                        restart();
+                    (position, isFailing) = (set.Position, false);
+                    foreach (KeyChange change in set.Changes)
+                        Deliver(change);
+                    Volatile.Write(ref _heardAt, Stopwatch.GetTimestamp());
+                    _opened.TrySetResult();
+                }
+            }
+            catch (Exception error) when (error is ObjectDisposedException || _stopping.IsCancellationRequested)
+            {
+                return;
+            }
+            catch (Exception error) when (error is HistoryGoneException or ArgumentOutOfRangeException)
+            {
+                LogGap(keys.Logger, path, error);
+                position = FeedPosition.Now;
+            }
+            catch (Exception error)
+            {
+                if (!isFailing)
+                    LogInterrupted(keys.Logger, path, error);
+                isFailing = true;
+            }
+
+            await Task.Delay(s_pause, _stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    private void Deliver(KeyChange change)
+    {
+        try
+        {
+            if (change.Value is { } value)
+                receive(change.Key, value);
+        }
+        catch (Exception error)
+        {
+            LogSkipped(keys.Logger, path, error);
+        }
+    }
+
+    [LoggerMessage(13000, LogLevel.Warning, "The feed of {Path} is interrupted, and resumes when the cluster answers")]
+    private static partial void LogInterrupted(ILogger logger, string path, Exception error);
+
+    [LoggerMessage(13001, LogLevel.Error, "The feed of {Path} has missed changes, and starts again at the present")]
+    private static partial void LogGap(ILogger logger, string path, Exception error);
+
+    [LoggerMessage(13002, LogLevel.Error, "A value of {Path} could not be used, and is skipped")]
+    private static partial void LogSkipped(ILogger logger, string path, Exception error);
+}
