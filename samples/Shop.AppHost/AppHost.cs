@@ -1,23 +1,25 @@
-// Starts three copies of the shop as one cluster, on http://localhost:8080 to 8082.
-using System.Security.Cryptography;
+// Starts three copies of the shop behind http://localhost:8080, and a worker on the same database.
 using Microsoft.Extensions.Configuration;
 
 IDistributedApplicationBuilder builder = DistributedApplication.CreateBuilder(args);
-int httpPort = builder.Configuration.GetValue("HttpPort", 8080), peerPort = builder.Configuration.GetValue("PeerPort", 7400);
-string data = builder.Configuration["Data"] ?? Path.Combine(builder.AppHostDirectory, "data");
-string secret = RandomNumberGenerator.GetHexString(64);
-int[] copies = [0, 1, 2];
+int httpPort = builder.Configuration.GetValue("HttpPort", 8080);
 
-// The copies share a host name and a disk here, so each needs its own name and directory.
-foreach (int copy in copies)
-{
-    builder.AddDotnetProject($"shop-{copy}", "../Shop/Shop.csproj")
-        .WithEnvironment("ShardForge__StorageNodes", string.Join(", ", copies.Select(each => $"shop-{each}=127.0.0.1:{peerPort + each}")))
-        .WithEnvironment("ShardForge__ClusterSecret", secret)
-        .WithEnvironment("ShardForge__NodeId", "shop-" + copy)
-        .WithEnvironment("ShardForge__DataDirectory", Path.Combine(data, $"shop-{copy}"))
-        .WithHttpEndpoint(httpPort + copy, isProxied: false)
-        .WithHttpHealthCheck("/ready");
-}
+// snippet: aspire
+IResourceBuilder<ShardForgeClusterResource> cluster = builder.AddShardForge("cluster");
 
+builder.AddDotnetProject("shop", "../Shop/Shop.csproj")
+    .WithReplicas(3)
+    .WithReference(cluster, ShardForgeRole.Storage)
+    .WithHttpEndpoint(httpPort)
+    .WithHttpHealthCheck("/ready")
+    .WithShardForgeConsole()
+    .WithEnvironment("DOTNET_ENVIRONMENT", "Development");
+
+builder.AddDotnetProject("worker", "../Shop.Worker/Shop.Worker.csproj")
+    .WithReference(cluster)
+    .WaitFor(cluster);
+// end
+
+if (builder.Configuration["Data"] is { } data)
+    cluster.WithDataDirectory(data);
 await builder.Build().RunAsync();

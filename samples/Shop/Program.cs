@@ -1,4 +1,4 @@
-// A web shop whose copies are its database. docs/deploying.md says how to run it with Aspire, Docker Compose and Kubernetes.
+// A web shop whose copies are its database. docs/aspire.md and docs/deploying.md say how to run several.
 using Microsoft.EntityFrameworkCore;
 using ShardForge;
 using ShardForge.Hosting;
@@ -19,6 +19,8 @@ builder.Services.AddShardForgeTableCache<string, Product>(
 WebApplication app = builder.Build();
 app.MapHealthChecks("/live", new() { Predicate = static check => check.Tags.Contains("live") });
 app.MapHealthChecks("/ready", new() { Predicate = static check => check.Tags.Contains("ready") });
+if (app.Environment.IsDevelopment())
+    app.MapShardForgeConsole();
 
 // snippet: table-cache
 app.MapGet("/products/{name}", static async (string name, TableCache<string, Product> cache) =>
