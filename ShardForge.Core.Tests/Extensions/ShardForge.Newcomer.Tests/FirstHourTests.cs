@@ -61,6 +61,31 @@ public sealed partial class FirstHourTests
     }
 
     [Test]
+    public async Task The_template_runs_under_Aspire_with_a_login_and_a_message_that_survive_a_kill()
+    {
+        await CreateFromTemplateAsync();
+        await FollowAsync(Read("docs/template").Where(static block => char.IsAsciiDigit(block.Section[0])).Skip(1));
+    }
+
+    [Test]
+    public async Task The_tools_of_Entity_Framework_Core_work_beside_the_running_service_of_the_template()
+    {
+        await CreateFromTemplateAsync();
+        List<Block> blocks = Read("docs/template", "changing-the-model");
+        await _terminal.RunAsync($$"""
+            dotnet run --project Notes --no-build > single.log 2>&1 &
+            until curl -fs http://127.0.0.1:{{_ports}}0/notes; do sleep 1; done
+            sed -i 's/public int Id.*/&\n    public int Likes { get; set; }/' Notes/AppDb.cs
+            """);
+        await FollowAsync(blocks.Take(1));
+        Assert.That(await _terminal.RunAsync(blocks[1].Text), Does.Contain("Successfully dropped database 'app'"));
+        Assert.That(await _terminal.RunAsync("cat Scaffolded/Note.cs"), Does.Contain("int Likes"));
+        await _terminal.RunAsync("dotnet ef database update --project Notes --no-build");
+        Assert.That(
+            await _terminal.RunAsync($"curl -fs --retry 9 --retry-all-errors http://127.0.0.1:{_ports}0/notes/count"), Is.EqualTo("0"));
+    }
+
+    [Test]
     public async Task The_first_program_runs_and_grows_into_the_key_value_tutorial_and_its_tests()
     {
         await FollowAsync(Read("index", "in-an-application"));
@@ -119,6 +144,13 @@ public sealed partial class FirstHourTests
         Assert.That(
             await _terminal.RunAsync("~/.dotnet/tools/shardforge serve --data data --postgres 127.0.0.1:0 --http 127.0.0.1:0 --timeout 5"),
             Does.Contain("Console:"));
+    }
+
+    private async Task CreateFromTemplateAsync()
+    {
+        await _terminal.TryAsync("dotnet new uninstall ShardForge.Templates");
+        Assert.That(await _terminal.RunAsync(Read("docs/template")[0].Text), Does.Match(@"Failed: +0, Passed: +1,"));
+        await _terminal.RunAsync($"sed -i 's/127.0.0.1:808/127.0.0.1:{_ports}/' Notes/Properties/launchSettings.json");
     }
 
     private static string[] Lines(string text) => text.Split('\n', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);

@@ -1,0 +1,34 @@
+using Microsoft.AspNetCore.DataProtection;
+using Microsoft.AspNetCore.DataProtection.EntityFrameworkCore;
+using Microsoft.AspNetCore.Identity;
+using Microsoft.AspNetCore.Identity.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore;
+
+namespace WebService._1;
+
+public sealed class Note
+{
+    public int Id { get; init; }
+
+    public required string Text { get; set; }
+}
+
+public sealed class AppDb(DbContextOptions<AppDb> options) : IdentityUserContext<IdentityUser>(options), IDataProtectionKeyContext
+{
+    public DbSet<Note> Notes => Set<Note>();
+
+    public DbSet<DataProtectionKey> DataProtectionKeys => Set<DataProtectionKey>();
+
+    /// <summary>Applies the migrations, and creates the first key for cookies. Copies that start together take turns.</summary>
+    public static async Task PrepareAsync(IServiceProvider services)
+    {
+        await using AsyncServiceScope scope = services.CreateAsyncScope();
+        AppDb db = scope.ServiceProvider.GetRequiredService<AppDb>();
+        db.Database.SetCommandTimeout(TimeSpan.FromMinutes(10));
+        await db.Database.OpenConnectionAsync();
+        await db.Database.ExecuteSqlRawAsync("select pg_advisory_lock(1)");
+        await db.Database.MigrateAsync();
+        services.GetDataProtector("first key").Protect("");
+        await db.Database.ExecuteSqlRawAsync("select pg_advisory_unlock(1)");
+    }
+}
