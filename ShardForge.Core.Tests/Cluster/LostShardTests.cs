@@ -1,5 +1,6 @@
 using ShardForge.Admin;
 using ShardForge.Common;
+using ShardForge.Routing;
 using ShardForge.Sql;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Tables;
@@ -70,6 +71,7 @@ public sealed class LostShardTests
     [TestCase("begin; create table big (t text); savepoint s; insert into big select repeat('x', 900) from generate_series(1, 900); "
         + "rollback to s; commit")]
     [TestCase("create temp table scratch as table orders; analyze orders; select pg_advisory_lock(1), pg_current_xact_id()")]
+    [TestCase("select pg_create_logical_replication_slot('s', 'pgoutput'); select pg_drop_replication_slot('s')")]
     public async Task A_database_whose_shard_is_whole_runs(string statements) => await RunAsync(_whole, statements);
 
     [Test]
@@ -138,6 +140,18 @@ public sealed class LostShardTests
         await RunAsync(_whole, "drop table dropped");
         await SqlCalls.UntilAsync(
             async () => !await engine.Client.ScanAsync(rows, new ScanOptions(), default).AnyAsync(), "no row is left");
+    }
+
+    [Test]
+    public async Task R275_A_statement_that_waits_behind_another_for_a_number_gives_up_its_place()
+    {
+        await using ShardForgeConnection first = await OpenAsync(_lost), second = await OpenAsync(_lost);
+        Task<string> asking = first.RunAsync("select nextval('orders_id_seq')").StateAsync();
+        TaskCompletionSource reported = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        LostShardWaits.Observe(() => reported.TrySetResult());
+        Task<string> waiting = second.RunAsync("select nextval('orders_id_seq')").StateAsync();
+        Assert.That(await Task.WhenAny(reported.Task, asking, waiting), Is.SameAs(reported.Task));
+        Assert.That(await Task.WhenAll(asking, waiting), Is.All.EqualTo("57P03"));
     }
 
     [Test]

@@ -21,6 +21,9 @@ internal sealed class HistoryHolds(StoreClient client)
 
     private readonly TransactionContext _context = client.Context;
 
+    /// <summary>Whether lost shards need not confirm a hold (R274). If one collects held versions, a reader there gets an error.</summary>
+    public bool SkipsLostShards { get; init; }
+
     private HoldList List => _context.Holds ?? throw new InvalidOperationException("This node has no list of holds.");
 
     /// <summary>Takes a hold on history.</summary>
@@ -110,10 +113,15 @@ internal sealed class HistoryHolds(StoreClient client)
     {
         while (true)
         {
+            ShardRoute[] lost = SkipsLostShards && _context.Router.Maps.Current is { } known
+                ? await SilentShards.FindAsync(_context, known.Shards.Where(static shard => !shard.Slots.Contains(Slot.OfCatalog)),
+                    cancellationToken).ConfigureAwait(false)
+                : [];
             using Deadline deadline = _context.StartDeadline(cancellationToken);
             ShardMap map = await _context.Router.GetMapAsync(deadline).ConfigureAwait(false);
             ShardResponse[] answers = await Task.WhenAll(
-                map.Shards.Select(shard => ConfirmAsync(shard, number, deadline))).ConfigureAwait(false);
+                map.Shards.Where(shard => !Array.Exists(lost, each => each.Shard == shard.Shard))
+                    .Select(shard => ConfirmAsync(shard, number, deadline))).ConfigureAwait(false);
             if (ReferenceEquals(map, _context.Router.Maps.Current))
                 return new Timestamp(answers.Max(static answer => answer.Timestamp.Value));
         }

@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using ShardForge.Common;
 using ShardForge.Network;
+using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Transactions;
@@ -80,6 +81,11 @@ internal sealed class ClusterSequences : IPeerRequestHandler
 
         if (asks)
             _client.Context.Background.Track(AskForAllAsync(calls));
+
+        // The request is shared, so the router can tell only one of its waiters that the shard is lost (R275).
+        Router router = _client.Context.Router;
+        if (!router.IsLinkedToMajority(router.Maps.Current!.Find(SequenceState.SlotOf(rule.StateId))))
+            LostShardWaits.Report();
         return new(answer.Task.WaitAsync(cancellationToken));
     }
 

@@ -94,7 +94,7 @@ internal sealed class SessionSlots(SqlSession session)
             IsTemporary = isTemporary,
             User = session.ProcessId,
         };
-        HistoryHolds holds = new(_client);
+        HistoryHolds holds = new(_client) { SkipsLostShards = true };
         HistoryHold hold = await holds
             .TakeAsync(slot.HoldName, at: null, SlotUpkeep.ReasonOf(slot), SlotUpkeep.LimitOf(_client), cancellationToken)
                 .ConfigureAwait(false);

@@ -22,7 +22,7 @@ internal sealed class SlotUpkeep(SqlEngine engine)
     private static readonly TimeSpan s_graceMax = TimeSpan.FromMinutes(10);
 
     private readonly StoreClient _client = engine.Client;
-    private readonly HistoryHolds _holds = new(engine.Client);
+    private readonly HistoryHolds _holds = new(engine.Client) { SkipsLostShards = true };
     private readonly long _startedAt = engine.Client.Context.TimeProvider.GetTimestamp();
     private long? _lastRound;
     private bool _hadSlots;
