@@ -14,6 +14,9 @@ public sealed class DatabaseOverview
     /// <summary>Whether the database is colocated. If not, it is spread over all shards.</summary>
     public bool IsColocated { get; init; }
 
+    /// <summary>Whether the database has <c>colocation by_parent</c>, so that its rows are spread together with their parents.</summary>
+    public bool IsByParent { get; init; }
+
     /// <summary>The hash slots of its new tables. <see cref="TableOverview.Home"/> shows whether a table lives elsewhere.</summary>
     public SlotSpan Home { get; init; }
 
@@ -40,6 +43,7 @@ public sealed class DatabaseOverview
                {
                    Name = database.Id.IsDefault ? engine.ClusterName : database.Name,
                    IsColocated = home != SlotRange.All || shards.Count == 1,
+                   IsByParent = database.IsByParent,
                    Home = new SlotSpan(home.First, home.Last),
                    Shards = [.. shards.Select(static shard => shard.Shard.Value)],
                    Leaders = Sort(shards.Select(shard => router.GetLeader(shard.Shard)).OfType<string>()),

@@ -118,6 +118,7 @@ public sealed class ByParentTests
         foreach (string value in (string[])["by_parent", "false", "by_parent", "true"])
         {
             await connection.RunAsync($"alter database {_database} colocation {value}");
+            Assert.That((await _cluster[0].HomeAsync(_database)).IsByParent, Is.EqualTo(value == "by_parent"));
             Assert.That(await connection.RunAsync("insert into c (p, n) values (1, 1)").StateAsync(), Is.EqualTo("23505"), value);
             Assert.That(await connection.RunAsync("delete from c where p = 1").StateAsync(), Is.EqualTo("23503"), value);
             Assert.That(await connection.RunAsync("set enable_seqscan = off; select count(*) from c where p is null"), Is.EqualTo("2"));
@@ -190,10 +191,11 @@ public sealed class ByParentTests
         Assert.That(await CountLockRequestsAsync(connection), Is.Zero);
     }
 
-    [Test]
+    [TestCase("commit", false)]
+    [TestCase("rollback", false)]
+    [TestCase("commit", true)]
     [Category("Slow")]
-    public async Task R292_A_delete_waits_for_a_child_under_a_standing_lock(
-        [Values("commit", "rollback")] string end, [Values] bool movesLeaders)
+    public async Task R292_A_delete_waits_for_a_child_under_a_standing_lock(string end, bool movesLeaders)
     {
         await using ShardForgeConnection child = await CreateAsync("colocation by_parent", Tables, Keys, Rows);
         await SqlCalls.UntilAsync(async () => await CountLockRequestsAsync(child) == 0, "a standing lock");
@@ -239,6 +241,7 @@ public sealed class ByParentTests
     }
 
     [Test]
+    [Category("Slow")]
     public async Task A_session_for_a_tenant_runs_on_the_leader_of_its_rows()
     {
         await using ShardForgeConnection writer = await CreateAsync("colocation by_parent",

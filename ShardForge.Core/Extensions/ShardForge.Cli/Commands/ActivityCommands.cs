@@ -65,7 +65,7 @@ internal static class ActivityCommands
             new ClusterListing<DatabaseOverview> { Items = await admin.GetDatabasesAsync(token) },
             CliJson.Default.IReadOnlyListDatabaseOverview, ["database", "placement", "slots", "shards", "leaders", "nodes"], static each =>
             [
-                each.Name, each.IsColocated ? "colocated" : "spread", $"{each.Home.First}-{each.Home.Last}",
+                each.Name, each.IsByParent ? "by parent" : each.IsColocated ? "colocated" : "spread", $"{each.Home.First}-{each.Home.Last}",
                 string.Join(' ', each.Shards), string.Join(' ', each.Leaders), string.Join(' ', each.Nodes),
             ]));
 

@@ -88,7 +88,7 @@ function homes({ nodes }, databases) {
   return card('Databases', { hint: 'A colocated database lives in one shard until that shard splits.' },
     when(databases, all => table('Databases', [
       { title: 'Database', sort: each => each.name, cell: each => h('b', each.name) },
-      { title: 'Placement', cell: each => each.isColocated ? 'Colocated' : 'Spread' },
+      { title: 'Placement', cell: each => each.isByParent ? 'By parent' : each.isColocated ? 'Colocated' : 'Spread' },
       { title: 'Slots', sort: each => each.home.first, cell: ({ home }) => muted(`${home.first}–${home.last}`) },
       { title: 'Shards', cell: ({ shards }) => shards.length > 8 ? plural(shards.length, 'shard') : shards.join(', ') },
       { title: 'Leaders', cell: each => each.leaders.map(id => h('span.chip', swatch(colorOf(nodes, id)), id)) },
