@@ -1,7 +1,10 @@
 using System.Globalization;
 using Npgsql;
 using ShardForge.Sql;
+using ShardForge.Sql.Rows.Encodings;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Session.Clients;
+using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.RoundTrips;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -137,6 +140,30 @@ public sealed class ByParentTests
         await connection.RunAsync($"insert into c (p) select {parent} from generate_series(1, {Count}) i");
         Assert.That(int.Parse(await connection.RunAsync("select max(id) from c"), CultureInfo.InvariantCulture),
             Is.LessThan((factor * Count) + (parent == "1" ? 8_192 : 2_048)));
+    }
+
+    [Test]
+    public void R291_Evenly_spread_parents_keep_their_children_and_waste_few_numbers_on_many_shards()
+    {
+        const int Count = 100_000, Shards = 64;
+        (NumberPool pool, Random random, long drawn, int apart) = (new(), new(1), 0, 0);
+        for (int row = 0; row < Count; row++)
+        {
+            SlotRange shard = SlotRange.Part(random.Next(Shards), Shards);
+            ParentPlace place = new(new Slot((ushort)random.Next(shard.First, shard.Last + 1)), shard, Allowance: 2);
+            long? number;
+            while ((number = pool.TryTake(place)) is null)
+            {
+                NumberRun block = new(drawn + 1, Increment: 1, pool.BlockSize);
+                pool.Add(block);
+                drawn = block.Last;
+            }
+
+            apart += shard.Contains(TableKey.SlotOf([SqlTypes.Int4], [SqlValue.From(number.Value)])) ? 0 : 1;
+        }
+
+        Assert.That(apart, Is.Zero);
+        Assert.That(drawn, Is.LessThan(1.15 * Count));
     }
 
     [Test]

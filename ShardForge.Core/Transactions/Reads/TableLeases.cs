@@ -20,7 +20,7 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
     public const int LeasesMax = 64;
 
     // A table is worth a lease if this many statements read it within a lease's life.
-    private const int ReadsMin = 8, FewLeaders = 3, TablesMax = 4_096;
+    private const int ReadsMin = 8, LeadersMax = 6, TablesMax = 4_096;
 
     /// <summary>A lease's snapshot is in the past, so the history window must keep it until a statement has registered it (R28).</summary>
     public static readonly TimeSpan HistoryWindowMin = TimeSpan.FromSeconds(10);
@@ -48,7 +48,7 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
 
         public int Reads { get; set; }
 
-        public int ReadsNeeded { get; set; } = ReadsMin;
+        public bool HasFewLeaders { get; set; }
 
         public long CountedSince { get; set; }
 
@@ -83,8 +83,8 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
         {
             Entry entry = _tables.TryGetValue(rows.Start, out Entry? known) ? known : Add(new PlacedRange(rows, slots));
             if (_clock.GetElapsedTime(entry.CountedSince, now) > s_life)
-                (entry.CountedSince, entry.Reads, entry.ReadsNeeded) = (now, 0, CountReadsNeeded(entry.Rows));
-            if (++entry.Reads >= entry.ReadsNeeded)
+                (entry.CountedSince, entry.Reads, entry.HasFewLeaders) = (now, 0, HasFewLeaders(entry.Rows));
+            if (++entry.Reads >= ReadsMin && entry.HasFewLeaders)
                 entry.WantedAt = now;
             isWanted |= entry.IsWanted(now);
             if (entry.Grant is { } grant && _clock.GetElapsedTime(grant.AskedAt, now) < s_life)
@@ -125,17 +125,16 @@ internal sealed class TableLeases(TransactionContext context, Func<Timestamp, Pl
     /// <summary>Gives up all leases. A grant that is still on its way goes to an entry that no reader finds any more.</summary>
     public void RevokeAll() => _tables.Clear();
 
-    // Each renewal asks every leader of the table. Beyond a few of them, the reads have to pay for each, or the renewals of all nodes would
-    // grow with the square of the cluster.
-    private int CountReadsNeeded(PlacedRange rows) => context.Router.Maps.Current?.FindAll(rows.Slots ?? SlotRange.All)
-        .DistinctBy(static shard => shard.Nodes[0], StringComparer.Ordinal).Count() is > FewLeaders and int leaders
-        ? ReadsMin * leaders : ReadsMin;
+    // Each renewal asks every leader of the table, which for all nodes would grow with the square of the cluster. With many leaders, a node
+    // also lacks replicas of most rows, so its reads send requests anyway.
+    private bool HasFewLeaders(PlacedRange rows) => context.Router.Maps.Current?.FindAll(rows.Slots ?? SlotRange.All)
+        .DistinctBy(static shard => shard.Nodes[0], StringComparer.Ordinal).Skip(LeadersMax).Any() != true;
 
     private Entry Add(PlacedRange rows)
     {
         if (_tables.Count >= TablesMax)
             RevokeAll();
-        return _tables.GetOrAdd(rows.Keys.Start, new Entry(rows));
+        return _tables.GetOrAdd(rows.Keys.Start, new Entry(rows) { HasFewLeaders = HasFewLeaders(rows) });
     }
 
     private async Task RenewAsync()
