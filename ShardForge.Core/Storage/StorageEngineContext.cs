@@ -43,7 +43,8 @@ public sealed record StorageEngineContext
     /// <summary>The metric instruments that the engine reports to.</summary>
     internal NodeInstruments Instruments { get; init; } = NodeInstruments.None;
 
-    /// <summary>The prefix of keys that are mostly read in order, if any. They get larger blocks, and so a smaller index.</summary>
+    /// <summary>The prefix, if any, of keys that are mostly read once, in order, and then removed by a range delete.</summary>
+    /// <remarks>They get larger blocks, and SSTables of their own that leveled compaction leaves in level 0 for a while.</remarks>
     internal ReadOnlyMemory<byte> ScannedPrefix { get; init; }
 
     /// <summary>Tells whether all nodes can read SSTables of format 3. Called on any thread. Null in a standalone engine.</summary>

@@ -25,7 +25,22 @@ internal static class FlushSplitter
     private const int OrderedShare = 4;
 
     /// <summary>Returns ascending split keys, each between two key groups.</summary>
+    /// <remarks>Short-lived keys are set apart too, so that they can be dropped unread (<see cref="ShortLivedTables"/>).</remarks>
     public static List<byte[]> Choose(Memtable memtable, LsmOptions options, int suffixBytes)
+    {
+        List<byte[]> cuts = FindOrderedRanges(memtable, options, suffixBytes);
+        if (options is { CompactionStyle: LsmCompactionStyle.Leveled, ShortLived: { HasEnd: true } keys }
+            && ((memtable.TrySeek(keys.Start.Span, EntryTrailer.Newest, out ReadOnlySpan<byte> first, out _, out _) && keys.Contains(first))
+                || memtable.Tombstones.Overlaps(keys.Start.Span, keys.End.ToArray())))
+        {
+            cuts.AddRange(keys.Start.ToArray(), keys.End.ToArray());
+            cuts.Sort(ByteOrder.Instance);
+        }
+
+        return cuts;
+    }
+
+    private static List<byte[]> FindOrderedRanges(Memtable memtable, LsmOptions options, int suffixBytes)
     {
         List<byte[]> cuts = [];
         long bytesMin = UntouchedTables.SmallestKept(options);

@@ -20,7 +20,7 @@ internal sealed class LsmEnvironment : IDisposable
     public LsmEnvironment(StorageEngineContext context, LsmOptions options, Action scheduleDeletes)
     {
         Context = context;
-        Options = options;
+        Options = context.ScannedPrefix.IsEmpty ? options : options with { ShortLived = KeyRange.Prefix(context.ScannedPrefix) };
         Logger = GuardedLoggers.Of(context.LoggerFactory).CreateLogger("ShardForge.Storage.Lsm");
         _ownResources = context.Resources is null ? new StorageResources() : null;
         Shared = (context.Resources ?? _ownResources!).Lsm;

@@ -127,6 +127,9 @@ public sealed record LsmOptions
     internal const int LevelCount = 7;
 
     /// <summary>Throws a <c>ConfigurationException</c> if a setting is out of range.</summary>
+    /// <summary>The keys of <see cref="StorageEngineContext.ScannedPrefix"/>, or null. The engine sets this when it opens.</summary>
+    internal KeyRange? ShortLived { get; init; }
+
     internal void Validate()
     {
         Check(nameof(MemtableBytes), MemtableBytes, 4096, 1L << 30);

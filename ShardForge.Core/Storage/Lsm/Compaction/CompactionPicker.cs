@@ -30,7 +30,8 @@ internal static class CompactionPicker
     /// The size of level 0 for write stalls: the number of flushes with leveled compaction, otherwise the number of sorted runs.
     /// </summary>
     public static int LevelZeroLength(LsmVersion version, LsmOptions options) =>
-        options.CompactionStyle == LsmCompactionStyle.Leveled ? SortedRun.CountFlushes(version) : SortedRun.CountLevelZero(version);
+        options.CompactionStyle == LsmCompactionStyle.Leveled ? ShortLivedTables.CountFlushes(version, options)
+        : SortedRun.CountLevelZero(version);
 
     public static bool CanRun(CompactionPick pick, IReadOnlyList<CompactionPick> running) => !running.Any(pick.ConflictsWith);
 }

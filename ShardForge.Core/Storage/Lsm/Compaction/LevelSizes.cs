@@ -21,11 +21,12 @@ internal readonly struct LevelSizes
     private const int DirectRatio = 4;
 
     private readonly LsmVersion _version;
+    private readonly LsmOptions _options;
     private readonly double _baseBytes, _multiplier;
 
     public LevelSizes(LsmVersion version, LsmOptions options)
     {
-        _version = version;
+        (_version, _options) = (version, options);
         _baseBytes = options.LevelBaseBytes;
         long largest = 0;
         for (int level = 1; level <= Last; level++)
@@ -67,7 +68,9 @@ internal readonly struct LevelSizes
     {
         int deepest = DeepestOutput;
         (byte[] start, byte[] end) = TableRange.Of(_version.Levels[..deepest].SelectMany(static level => level));
-        double flushed = _version.LevelBytes(0);
+
+        // Short-lived keys are no reason to rewrite the base level.
+        double flushed = Math.Max(1, _version.LevelBytes(0) - ShortLivedTables.BytesIn(_version.Levels[0], _options));
         double below = Math.Min(_baseBytes, TableRange.Bytes(TableRange.Overlapping(_version.Levels[deepest], start, end)));
         if (below <= DirectRatio * flushed)
             return deepest;

@@ -5,9 +5,9 @@ namespace ShardForge.Storage.Lsm.Compaction;
 /// <summary>Leveled compaction: each level except level 0 is one sorted run, of a size that <see cref="LevelSizes"/> gives.</summary>
 /// <remarks>
 /// The level that most exceeds its target goes first (level 0 is measured in flushes, the others in bytes). All of level 0 is compacted
-/// together, with the upper levels that it passes, so that no older data stays above newer data. From a deeper level, the SSTable with the
-/// least overlap in the next level, relative to its size, is chosen. Overlap is measured in key groups (<see cref="KeyGroup"/>). A
-/// candidate that conflicts with a running compaction is skipped for the next best.
+/// together (but see <see cref="ShortLivedTables"/>), with the upper levels that it passes, so that no older data stays above newer data.
+/// From a deeper level, the SSTable with the least overlap in the next level, relative to its size, is chosen. Overlap is measured in
+/// key groups (<see cref="KeyGroup"/>). A candidate that conflicts with a running compaction is skipped for the next best.
 /// <para>Under a low write load, level 0 and the upper levels are compacted early: as soon as their overlapping SSTables are an eighth of
 /// the data that they merge with. This removes overwritten values soon, and leaves fewer runs to read. Under a high load only required
 /// compactions run.</para>
@@ -72,13 +72,14 @@ internal static class LeveledPicker
         Down(version, [new(level, inputs)], output, mayMove);
 
     /// <summary>Builds the merge of everything above a level, which must not be nothing, into that level.</summary>
-    public static CompactionPick AllInto(LsmVersion version, int output)
+    /// <remarks>If <paramref name="levelZero"/> is given, it takes only those SSTables of level 0.</remarks>
+    public static CompactionPick AllInto(LsmVersion version, int output, TableFile[]? levelZero = null)
     {
         List<CompactionInput> inputs = [];
         for (int level = 0; level < output; level++)
         {
             if (version.Levels[level].Length > 0)
-                inputs.Add(new(level, version.Levels[level]));
+                inputs.Add(new(level, level == 0 && levelZero is not null ? levelZero : version.Levels[level]));
         }
 
         return Down(version, inputs, output, mayMove: false);
@@ -101,7 +102,7 @@ internal static class LeveledPicker
 
     /// <summary>A level's size divided by its target. A score of 1 or more calls for a compaction.</summary>
     private static double Score(LsmVersion version, LsmOptions options, LevelSizes sizes, int level) => level == 0
-        ? (double)SortedRun.CountFlushes(version) / options.LevelZeroTables
+        ? ShortLivedTables.ScoreOfLevelZero(version, options)
         : version.LevelBytes(level) / sizes.TargetOf(level);
 
     private static int MostOverfull(LsmVersion version, LsmOptions options, LevelSizes sizes, ReadOnlySpan<bool> tried)
@@ -153,7 +154,7 @@ internal static class LeveledPicker
         if (movable.Length > 0)
             return new([new(0, movable)], deepest, version.Levels[(deepest + 1)..], IsMove: true);
 
-        CompactionPick pick = AllInto(version, sizes.OutputOfLevelZero());
+        CompactionPick pick = AllInto(version, sizes.OutputOfLevelZero(), ShortLivedTables.ChooseInputs(version, options));
         return CompactionPicker.CanRun(pick, running) ? pick : null;
     }
 

@@ -58,7 +58,7 @@ internal sealed record SortedRun(int Level, TableFile[] Tables)
         return bytes;
     }
 
-    private static List<SortedRun> OfLevelZero(LsmVersion version)
+    public static List<SortedRun> OfLevelZero(LsmVersion version)
     {
         TableFile[] tables = version.Levels[0];
         List<SortedRun> runs = [];
