@@ -33,7 +33,7 @@ internal sealed class StagedCursorTests
                 KeyRange range = KeyRange.Between(TableKey(keys[first]), TableKey(keys[end]));
                 using StagedCursor cursor = new(engine, own, range, reverse, new StorageScanOptions(), upTo);
                 List<(string, ulong?)> read = [];
-                while (cursor.MoveNext()) read.Insert(reverse ? 0 : read.Count, (NameOf(cursor.Key), cursor.Write?.Sequence));
+                while (cursor.MoveNext()) read.Insert(reverse ? 0 : read.Count, (NameOf(cursor.Key.ToArray()), cursor.Write?.Sequence));
                 Assert.That(read, Is.EqualTo(keys[first..end].Select(key => (key, Last(key)))));
             }
 

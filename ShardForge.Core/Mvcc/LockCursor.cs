@@ -74,8 +74,8 @@ internal sealed class LockCursor : IDisposable
         (Key, Lock) = _nextLock is { } next ? next : (Key, null);
         foreach (StagedCursor each in _staged)
         {
-            if (Lock is null || each.Key.AsSpan().SequenceCompareTo(Key) * (_reverse ? -1 : 1) < 0)
-                (Key, Lock, _current) = (each.Key, s_void, each);
+            if (Lock is null || each.Key.SequenceCompareTo(Key) * (_reverse ? -1 : 1) < 0)
+                (Key, Lock, _current) = (each.Key.ToArray(), s_void, each);
         }
         if (_current is { Write: { } write })
             Lock = _current.Transaction.ToLock(write);

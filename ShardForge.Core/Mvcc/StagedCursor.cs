@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Storage;
 
 namespace ShardForge.Mvcc;
@@ -15,9 +14,8 @@ internal sealed class StagedCursor : IDisposable
     private readonly IStorageIterator _entries;
     private readonly bool _reverse;
     private readonly ulong _upTo;
-    private byte[] _prefix = new byte[64];
-    private int _prefixBytes;
-    private ByteSlab _copies;
+    private byte[] _prefix = [], _key = [], _stored = [];
+    private int _prefixBytes, _keyBytes;
     private bool _isBegun, _hasEntry;
 
     /// <param name="engine">The engine to read.</param>
@@ -39,10 +37,10 @@ internal sealed class StagedCursor : IDisposable
 
     public StagedTransaction Transaction { get; }
 
-    /// <summary>The current user key.</summary>
-    public byte[] Key { get; private set; } = [];
+    /// <summary>The current user key, which is valid until the next move.</summary>
+    public ReadOnlySpan<byte> Key => _key.AsSpan(0, _keyBytes);
 
-    /// <summary>The key's last write that counts, or null if it has none.</summary>
+    /// <summary>The key's last write that counts, or null if it has none. Its bytes are valid until the next move.</summary>
     public StagedWrite? Write { get; private set; }
 
     private ReadOnlySpan<byte> Prefix => _prefix.AsSpan(0, _prefixBytes);
@@ -60,9 +58,9 @@ internal sealed class StagedCursor : IDisposable
 
         ReadOnlySpan<byte> engineKey = _entries.Key;
         if (_prefix.Length < engineKey.Length)
-            _prefix = new byte[2 * engineKey.Length];
+            (_prefix, _key) = (new byte[2 * engineKey.Length], new byte[4 * engineKey.Length]);
         engineKey.CopyTo(_prefix);
-        (_prefixBytes, Key, Write) = (engineKey.Length - MvccKey.SuffixBytes, StagedKey.UserKeyOf(engineKey), null);
+        (_prefixBytes, _keyBytes, Write) = (engineKey.Length - MvccKey.SuffixBytes, StagedKey.ReadUserKey(engineKey, _key).Length, null);
         if (_reverse)
             _hasEntry = _entries.Seek(Prefix);
 
@@ -70,11 +68,19 @@ internal sealed class StagedCursor : IDisposable
         {
             ulong sequence = MvccKey.ReadSuffix(_entries.Key[_prefixBytes..]).Value;
             if (Write is null && sequence <= _upTo && Transaction.LiveAtOrBelow(sequence) == sequence)
-                Write = StagedWrite.Of(sequence, _copies.Copy(_entries.Value));
+                Write = StagedWrite.Of(sequence, Keep(_entries.Value));
             _hasEntry = Write is null || steps < StepsBeforeSeek ? _entries.MoveNext() : _entries.Seek(MvccKey.AfterAllVersions(Prefix));
         }
         return true;
     }
 
     public void Dispose() => _entries.Dispose();
+
+    private ReadOnlyMemory<byte> Keep(ReadOnlySpan<byte> stored)
+    {
+        if (_stored.Length < stored.Length)
+            _stored = new byte[Math.Max(stored.Length, 2 * _stored.Length)];
+        stored.CopyTo(_stored);
+        return _stored.AsMemory(0, stored.Length);
+    }
 }

@@ -44,15 +44,18 @@ internal static class StagedKey
     }
 
     /// <exception cref="InvalidDataException">The engine key is malformed.</exception>
-    public static byte[] UserKeyOf(ReadOnlySpan<byte> engineKey)
+    public static byte[] UserKeyOf(ReadOnlySpan<byte> engineKey) => ReadUserKey(engineKey, new byte[2 * engineKey.Length]).ToArray();
+
+    /// <summary>Decodes the user key into the start of a buffer, which must have twice the length of the engine key.</summary>
+    /// <exception cref="InvalidDataException">The engine key is malformed.</exception>
+    public static Span<byte> ReadUserKey(ReadOnlySpan<byte> engineKey, Span<byte> buffer)
     {
-        Span<byte> both = engineKey.Length <= StackKeyBytes ? stackalloc byte[2 * engineKey.Length] : new byte[2 * engineKey.Length];
-        Span<byte> plain = both[..(engineKey.Length - IdBytes)], userKey = both[engineKey.Length..];
+        Span<byte> userKey = buffer[..engineKey.Length], plain = buffer.Slice(engineKey.Length, engineKey.Length - IdBytes);
         engineKey[IdBytes..].CopyTo(plain);
         engineKey[..SpaceBytes].CopyTo(plain);
         if (!MvccKey.TryReadUserKey(plain, KeySpace.Staged, userKey, out int length, out _))
             MvccCursor.ThrowMalformed(engineKey);
-        return userKey[..length].ToArray();
+        return userKey[..length];
     }
 
     /// <summary>Returns a transaction's last write of a key that has not been rolled back, up to a sequence number.</summary>

@@ -35,7 +35,7 @@ internal sealed class StagedRecovery(IStorageEngine engine, StagedTransaction[] 
             while (cursor.MoveNext())
             {
                 if (cursor.Write is { } write && !StagedKey.IsPublished(engine, each, cursor.Key))
-                    yield return (cursor.Key, each.ToLock(write));
+                    yield return (cursor.Key.ToArray(), each.ToLock(write));
             }
         }
     }

@@ -6,16 +6,38 @@ namespace ShardForge.Replication.Leaders;
 /// <remarks>
 /// Keys are identified only by their 64-bit hashes. Colliding keys share a latch, which causes a needless wait but no error. Most keys have
 /// one write, which is stored directly in the table; a <see cref="KeyQueue"/> replaces it when a second write arrives.
+/// <para>A sorted run stays out of the table. Each other write searches it for its keys, and of two that meet, the later one waits. Runs
+/// are not compared with each other, because a replica publishes one step at a time.</para>
 /// </remarks>
 internal sealed class KeyLatches
 {
     private readonly LatchTable _byHash = new();
+    private readonly List<RegisteredWrite> _runs = [];
 
     /// <summary>
     /// Queues a write on all its keys. Afterwards, <see cref="RegisteredWrite.BlockedKeyCount"/> is the number of latches that it awaits.
     /// </summary>
-    public void Add(RegisteredWrite write)
+    /// <param name="write">The write.</param>
+    /// <param name="earlier">The first in the list of the writes that are registered already.</param>
+    public void Add(RegisteredWrite write, RegisteredWrite? earlier)
     {
+        foreach (RegisteredWrite holder in _runs)
+        {
+            if (holder.LatchedRun!.Meets(write.Request.Writes))
+                Follow(holder, write);
+        }
+
+        if (write.LatchedRun is { } run)
+        {
+            for (; earlier is not null; earlier = earlier.Next)
+            {
+                if (run.Meets(earlier.Request.Writes))
+                    Follow(earlier, write);
+            }
+
+            _runs.Add(write);
+        }
+
         for (int i = 0; i < write.KeyHashes.Length; i++)
         {
             _byHash.PrefetchAhead(write.KeyHashes, i);
@@ -31,6 +53,14 @@ internal sealed class KeyLatches
     /// <summary>Removes a write, and grants its latches to the next writes.</summary>
     public void Remove(RegisteredWrite write, ReleasedWaiters released)
     {
+        if (write.LatchedRun is not null)
+            _runs.Remove(write);
+        for (int i = 0; i < write.Followers?.Count; i++)
+        {
+            if (write.Followers[i] is { IsRemoved: false } next && --next.BlockedKeyCount == 0)
+                released.AddLatched(next, granted: true);
+        }
+
         for (int i = 0; i < write.KeyHashes.Length; i++)
         {
             _byHash.PrefetchAhead(write.KeyHashes, i);
@@ -83,4 +113,10 @@ internal sealed class KeyLatches
         RegisteredWrite only => new[] { only },
         _ => Array.Empty<RegisteredWrite>(),
     };
+
+    private static void Follow(RegisteredWrite earlier, RegisteredWrite later)
+    {
+        (earlier.Followers ??= []).Add(later);
+        later.BlockedKeyCount++;
+    }
 }

@@ -193,7 +193,7 @@ internal sealed class LeaderState(
     /// <returns>Whether the write got all its latches at once.</returns>
     public bool RegisterLocked(RegisteredWrite write)
     {
-        _latches.Add(write);
+        _latches.Add(write, _first);
         write.Next = _first;
         if (_first is not null)
             _first.Previous = write;

@@ -169,6 +169,12 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcom
         }
     }
 
+    /// <summary>The keys that a step of publishing latches as a whole, without hashing them (R89), or null.</summary>
+    public PackedWrites? LatchedRun => Request.Step == WriteStep.Publish ? Request.Packed : null;
+
+    /// <summary>The later writes that wait for this one, because one of the two has a key in the other's run.</summary>
+    public List<RegisteredWrite>? Followers { get; set; }
+
     /// <summary>The number of latches that the write is still waiting for.</summary>
     public int BlockedKeyCount { get; set; }
 
@@ -193,7 +199,7 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcom
     /// </summary>
     public Timestamp EarlierTimestamp { get; set; }
 
-    /// <summary>For each key of the request, whether the command leaves it untouched. Null if no key is skipped.</summary>
+    /// <summary>For each key of the request or of its run, whether the command leaves it untouched. Null if no key is skipped.</summary>
     public bool[]? Skipped { get; set; }
 
     /// <summary>The committed transactions' locks that the write resolves in its own entry, or null.</summary>

@@ -3,12 +3,12 @@ using System.Runtime.CompilerServices;
 
 namespace ShardForge.Replication.Protocol;
 
-/// <summary>A sorted run of one shard's keys and values, for bulk-filling a table or index that only its builder can see yet.</summary>
+/// <summary>A sorted run of one shard's keys and values, which a leader on the same node writes without an object for each.</summary>
 /// <remarks><code>
 /// entry | key length 4 | value length 4 | key | value |        in the builder's blocks, which must not change
 /// </code>
-/// A leader on the builder's node applies the run as one blind write, without a latch or an operation id per key (R58). One thread fills
-/// the run; afterwards it is read-only.
+/// A bulk fill of a range that only its builder can see is one blind write, without latches or operation ids (R58). A step of publishing
+/// latches the run as a whole (R89). One thread fills the run; afterwards it is read-only.
 /// </remarks>
 /// <param name="blocks">The blocks that hold the entries.</param>
 /// <param name="expectedCount">The initial capacity, in entries.</param>
@@ -33,6 +33,16 @@ internal sealed class PackedWrites(byte[][] blocks, int expectedCount)
         int keyBytes = BinaryPrimitives.ReadInt32LittleEndian(entry);
         value = entry.Slice(HeadBytes + keyBytes, BinaryPrimitives.ReadInt32LittleEndian(entry[4..]));
         return entry.Slice(HeadBytes, keyBytes);
+    }
+
+    /// <summary>Writes an entry, which takes <see cref="HeadBytes"/> more than its key and value.</summary>
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static void Write(Span<byte> entry, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    {
+        BinaryPrimitives.WriteInt32LittleEndian(entry, key.Length);
+        BinaryPrimitives.WriteInt32LittleEndian(entry[4..], value.Length);
+        key.CopyTo(entry[HeadBytes..]);
+        value.CopyTo(entry[(HeadBytes + key.Length)..]);
     }
 
     /// <summary>Returns the entry at a position as a write that references the block's memory.</summary>
@@ -68,15 +78,33 @@ internal sealed class PackedWrites(byte[][] blocks, int expectedCount)
     }
 
     /// <summary>Whether any of the keys lies in a range.</summary>
-    public bool Meets(KeyRange range)
+    public bool Meets(KeyRange range) =>
+        CountBefore(range.Start.Span) is var first && first < Count && range.ContainsOfNamespace(Read(first, out _));
+
+    /// <summary>Whether the run has any of the keys of some writes.</summary>
+    public bool Meets(ReadOnlySpan<KeyWrite> writes)
+    {
+        ReadOnlySpan<byte> lowest = Read(0, out _), highest = Read(Count - 1, out _);
+        foreach (ref readonly KeyWrite write in writes)
+        {
+            ReadOnlySpan<byte> key = write.Key.Span;
+            if (key.SequenceCompareTo(lowest) >= 0 && key.SequenceCompareTo(highest) <= 0
+                && Read(CountBefore(key), out _).SequenceEqual(key))
+                return true;
+        }
+
+        return false;
+    }
+
+    private int CountBefore(ReadOnlySpan<byte> key)
     {
         int low = 0;
         for (int high = Count; low < high;)
         {
             int middle = (low + high) >>> 1;
-            (low, high) = Read(middle, out _).SequenceCompareTo(range.Start.Span) < 0 ? (middle + 1, high) : (low, middle);
+            (low, high) = Read(middle, out _).SequenceCompareTo(key) < 0 ? (middle + 1, high) : (low, middle);
         }
 
-        return low < Count && range.ContainsOfNamespace(Read(low, out _));
+        return low;
     }
 }

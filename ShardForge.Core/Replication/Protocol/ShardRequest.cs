@@ -400,8 +400,8 @@ internal sealed record WriteRequest : ShardRequest
     public ValueChange Change { get; init; }
 
     /// <summary>
-    /// The keys of a bulk fill, of which <see cref="Writes"/> holds only the first. Such a request is never sent to another node or
-    /// retried.
+    /// The keys of a bulk fill, of which <see cref="Writes"/> holds only the first, or those of a step of publishing. There is at least
+    /// one. Such a request is never sent to another node or retried.
     /// </summary>
     public PackedWrites? Packed { get; init; }
 
@@ -483,7 +483,13 @@ internal sealed record WriteRequest : ShardRequest
     public bool EndsLocks => Step == WriteStep.Resolve || EndsCommitted || IsStaging;
 
     /// <summary>Returns the size of the keys and values in <see cref="Writes"/>.</summary>
-    public long CountBytes() => Writes.Sum(static each => (long)each.Key.Length + (each.Value?.Length ?? 0));
+    public long CountBytes()
+    {
+        long bytes = 0;
+        foreach (ref readonly KeyWrite write in Writes.AsSpan())
+            bytes += write.Key.Length + (write.Value?.Length ?? 0);
+        return bytes;
+    }
 
     /// <summary>Whether the request stages or publishes writes.</summary>
     public bool IsStaging => Step is WriteStep.Stage or WriteStep.Publish;

@@ -14,7 +14,7 @@ internal sealed class StagedPublisher(
 {
     private const string TaskName = "large transaction cleanup";
 
-    // A step holds the latches of its keys until it is applied, so it is kept short. Its writes stay off the large object heap.
+    // A step holds the latches of its keys until it is applied, so it is kept short.
     private const int StepKeysMax = 1_700, StepBytesMax = 512 * 1024;
 
     private readonly Lock _gate = new();
@@ -73,59 +73,68 @@ internal sealed class StagedPublisher(
     private async Task<bool> PublishAllAsync(BackgroundJob job)
     {
         long keyCount = 0;
-        List<KeyWrite> step = [];
+
+        // A step that has succeeded no longer uses its run, so the next one overwrites it.
+        byte[][] block = [[]];
         job.ShowProgress("keys", () => (Volatile.Read(ref keyCount), null));
         while (FindNext() is { } record)
         {
             ShardShape shape = Core.Shape;
-            if (ReadStep(record, shape, step) is not { } writes)
-                return false;
-
-            WriteRequest request = new()
+            if (ReadStep(record, shape, block) is not { } step
+                || (await execute(new ShardCall(Shard, shape.Epoch, step), Core.Stopping).ConfigureAwait(false)).Status != ShardStatus.Ok)
             {
-                Step = WriteStep.Publish,
-                Id = record.Id,
-                KnownTimestamp = default,
-                CommitAt = record.Commit,
-                MayUseReserve = writes.Skip(1).All(static each => each.Value is not { IsEmpty: false }),
-                Writes = writes,
-            };
-            if ((await execute(new ShardCall(Shard, shape.Epoch, request), Core.Stopping).ConfigureAwait(false)).Status != ShardStatus.Ok)
                 return false;
-            Interlocked.Add(ref keyCount, writes.Length - 1);
+            }
+
+            Interlocked.Add(ref keyCount, step.Packed?.Count ?? 0);
             if (StepsLeft != long.MaxValue)
                 StepsLeft--;
         }
         return true;
     }
 
-    // Returns the anchor and the next keys, or null if the engine cannot be read.
-    private KeyWrite[]? ReadStep(StagedTransaction record, ShardShape shape, List<KeyWrite> writes)
+    // Returns the request for the next keys, or null if the engine cannot be read.
+    private WriteRequest? ReadStep(StagedTransaction record, ShardShape shape, byte[][] block)
     {
+        WriteRequest step = new()
+        {
+            Step = WriteStep.Publish,
+            Id = record.Id,
+            KnownTimestamp = default,
+            CommitAt = record.Commit,
+            MayUseReserve = true,
+            Writes = [],
+        };
         if (record.Phase == StagedPhase.Discarded)
-            return [StagingRequests.AnchorOf(record, shape.Slots)];
+            return step with { Writes = [StagingRequests.AnchorOf(record, shape.Slots)] };
         if (!TryEnterEngine(out EngineHandle? engine))
             return null;
         try
         {
-            writes.Clear();
-            writes.Add(default);
+            PackedWrites run = new(block, StepKeysMax);
             using StagedCursor cursor = new(engine.Engine, record, KeyRange.From(record.Ranges[0].Start), reverse: false,
                 new StorageScanOptions { BypassesCache = true });
-            bool hasMore = cursor.MoveNext();
-            for (long count = 0, bytes = 0; hasMore && count < StepKeysMax && bytes < StepBytesMax; count++, hasMore = cursor.MoveNext())
+            bool hasMore = cursor.MoveNext(), hasValues = false;
+            for (int count = 0, used = 0; hasMore && count < StepKeysMax && run.Bytes < StepBytesMax; count++, hasMore = cursor.MoveNext())
             {
                 if (cursor.Write is not { } write || shape.Hides(cursor.Key))
                     continue;
-                writes.Add(new KeyWrite(cursor.Key, write.IsDelete ? null : (ReadOnlyMemory<byte>?)write.Value)
-                {
-                    LifeMilliseconds = write.LifeMilliseconds,
-                });
-                bytes += cursor.Key.Length + write.Value.Length;
+                int bytes = cursor.Key.Length + write.Stored.Length, end = used + PackedWrites.HeadBytes + bytes;
+                if (block[0].Length < end)
+                    Array.Resize(ref block[0], Math.Max(end, 2 * block[0].Length));
+                PackedWrites.Write(block[0].AsSpan(used), cursor.Key, write.Stored.Span);
+                run.Add(used, bytes);
+                (used, hasValues) = (end, hasValues || !write.Value.IsEmpty);
             }
-            writes[0] = StagingRequests.AnchorOf(
-                hasMore ? record.From(cursor.Key) : record with { Phase = StagedPhase.Ended, Round = record.Round + 1 }, shape.Slots);
-            return [.. writes];
+
+            StagedTransaction rest = hasMore ? record.From(cursor.Key.ToArray())
+                : record with { Phase = StagedPhase.Ended, Round = record.Round + 1 };
+            return step with
+            {
+                Writes = [StagingRequests.AnchorOf(rest, shape.Slots)],
+                Packed = run.Count > 0 ? run : null,
+                MayUseReserve = !hasValues,
+            };
         }
         catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
         {

@@ -11,7 +11,7 @@ internal sealed record StagedUpTo(OperationId Transaction, ulong Sequence);
 /// <remarks><code>
 /// first write    the transaction's anchor in the shard  ─►  its record
 /// other writes   Stage: a key    ─►  | keeps its row lock 1 | the key's writes in their sent form, oldest first |
-///                Publish: a key  ─►  its value
+/// packed writes  Publish: a key  ─►  its last write, in the stored form
 /// </code>
 /// The anchor is never stored. Its latch makes the rounds of one transaction take turns in a shard.
 /// </remarks>

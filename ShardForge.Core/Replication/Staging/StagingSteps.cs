@@ -50,17 +50,18 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
     {
         (WriteRequest request, StagedTransaction record) = (write.Request, write.Staged!);
         WriteEncoder.EndMetLocks(batch, write);
+        for (int i = 0; i < request.Packed?.Count; i++)
+        {
+            if (write.Skipped?[i] == true)
+                continue;
+            KeyWrite each = request.Packed!.WriteAt(i);
+            WriteEncoder.PutVersion(batch, each.Key.Span, new StagedWrite(Sequence: 0, each.Value.GetValueOrDefault()), request);
+        }
+
         byte[] key = [];
         for (int i = 1; i < request.Writes.Length; i++)
         {
             ref readonly KeyWrite each = ref request.Writes[i];
-            if (request.Step == WriteStep.Publish)
-            {
-                if (write.Skipped?[i] != true)
-                    WriteEncoder.PutVersion(batch, each, request.CommitAt, request.Id);
-                continue;
-            }
-
             if (key.Length < StagedKey.BytesMax(each.Key.Length))
                 key = new byte[2 * StagedKey.BytesMax(each.Key.Length)];
             for (ReadOnlyMemory<byte> rest = StagingRequests.WritesOf(each); !rest.IsEmpty;)
@@ -149,11 +150,12 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
             return RolledBack(write);
 
         // A later writer of a key has published it first, and has left a higher bound.
-        KeyWrite[] keys = write.Request.Writes;
-        for (int i = 1; i < keys.Length; i++)
+        PackedWrites? run = write.Request.Packed;
+        for (int i = 0; run is not null && i < run.Count; i++)
         {
-            if (write.Leader.Recent.Bound(write.KeyHashes[i]) > known.Commit && StagedKey.IsPublished(engine, known, keys[i].Key.Span))
-                (write.Skipped ??= new bool[keys.Length])[i] = true;
+            ReadOnlySpan<byte> key = run.Read(i, out _);
+            if (write.Leader.Recent.Bound(KeyComparer.Hash(key)) > known.Commit && StagedKey.IsPublished(engine, known, key))
+                (write.Skipped ??= new bool[run.Count])[i] = true;
         }
         if ((!HasRangeTombstones(engine) || told.Round % UndeletedStepsMax == 0)
             && told is { Phase: StagedPhase.Committed, Ranges: [var rest, ..] })

@@ -288,7 +288,11 @@ internal sealed class ShardWrites(
     private long CheckWrites(WriteRequest request)
     {
         if (request.Packed is { } packed)
-            return packed.Bytes + ((long)packed.Count * PackedOverheadBytes);
+        {
+            return !request.IsStaging ? packed.Bytes + ((long)packed.Count * PackedOverheadBytes)
+                : packed.Bytes + request.CountBytes() + ((1L + packed.Count) * Proposals.CommandOverheadBytes);
+        }
+
         Limits limits = Options.Limits;
         long bytes = 0;
         foreach (KeyWrite write in request.Writes)

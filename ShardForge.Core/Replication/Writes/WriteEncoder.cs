@@ -61,10 +61,10 @@ internal static class WriteEncoder
         }
     }
 
-    /// <summary>Writes one version of a committed transaction.</summary>
-    public static void PutVersion(StorageBatch batch, in KeyWrite write, Timestamp commit, OperationId id) =>
-        PutVersion(batch, write.Key.Span,
-        commit, id, write.Value.GetValueOrDefault().Span, write.Value is null, VersionHeader.ExpiryAfter(commit, write.LifeMilliseconds));
+    /// <summary>Writes the version that a step of publishing makes of a staged write.</summary>
+    public static void PutVersion(StorageBatch batch, ReadOnlySpan<byte> key, StagedWrite write, WriteRequest step) => PutVersion(
+        batch, key, step.CommitAt, step.Id, write.Value.Span, write.IsDelete,
+        VersionHeader.ExpiryAfter(step.CommitAt, write.LifeMilliseconds));
 
     // A packed write is never retried, so its versions need no operation id.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]

@@ -1,4 +1,3 @@
-using System.Buffers.Binary;
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 using ShardForge.Common;
@@ -44,11 +43,7 @@ internal sealed class EntryBuffer(int expectedCount = 0)
         }
 
         int offset = _blocks[^1].Length - _freeBytes;
-        Span<byte> entry = _blocks[^1].AsSpan(offset, bytes);
-        BinaryPrimitives.WriteInt32LittleEndian(entry, key.Length);
-        BinaryPrimitives.WriteInt32LittleEndian(entry[4..], value.Length);
-        key.CopyTo(entry[HeadBytes..]);
-        value.CopyTo(entry[(HeadBytes + key.Length)..]);
+        PackedWrites.Write(_blocks[^1].AsSpan(offset, bytes), key, value);
         if (_places.Count == FewEntries)
             _places.EnsureCapacity(expectedCount);
         _places.Add(((long)(_blocks.Count - 1) << 32) + offset);
