@@ -81,6 +81,38 @@ internal sealed class RegisteredWriteOrderTests
     }
 
     [Test]
+    public void R89_A_published_run_takes_turns_with_exactly_the_writes_of_its_keys()
+    {
+        const TaskCreationOptions Inline = TaskCreationOptions.None;
+        TimeProvider time = TimeProvider.System;
+        LeaderState leader =
+            new(new(1), new(time, default, 1, Inline), new WaitGraph(time, 1), new(time, 1, Inline), Inline) { HeardLife = 1 };
+        byte[] block = new byte[300];
+        PackedWrites run = new([block], expectedCount: 3);
+        for (int i = 0; i < 3; i++)
+        {
+            PackedWrites.Write(block.AsSpan(100 * i), Row((byte)(2 * (i + 1))), []);
+            run.Add(100 * i, Row(0).Length);
+        }
+
+        RegisteredWrite[] writes = Array.ConvertAll(
+        [
+            Write("v", Row(1), Row(2)), Write("v", Row(3)), Write("v", Row(0)) with { Step = WriteStep.Publish, Packed = run },
+            Write("v", Row(5), Row(7)), Write("v", Row(4)), Write("v", Row(6), Row(8)),
+        ], request => new RegisteredWrite(request, new AwaitedCommandOutcome(Inline)) { ChargedBytes = 0, Leader = leader });
+        Array.ForEach(writes, write => leader.RegisterLocked(write));
+        Assert.That(Blocked(), Is.EqualTo("2 4 5"));
+        leader.RemoveLocked(writes[0], new());
+        leader.RemoveLocked(writes[4], new());
+        Assert.That(Blocked(), Is.EqualTo("5"));
+        leader.RemoveLocked(writes[2], new());
+        Assert.That(Blocked(), Is.Empty);
+
+        string Blocked() =>
+            string.Join(' ', Enumerable.Range(0, writes.Length).Where(i => writes[i] is { IsRemoved: false, BlockedKeyCount: > 0 }));
+    }
+
+    [Test]
     public async Task R57_A_one_phase_commit_ends_with_its_last_part_and_is_applied_only_if_all_are([Range(0, 3)] int failed)
     {
         AwaitedCommandOutcome awaited = new(TaskCreationOptions.None, commandCount: 3);

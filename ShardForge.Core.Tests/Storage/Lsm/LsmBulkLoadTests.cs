@@ -125,6 +125,52 @@ internal sealed class LsmBulkLoadTests
         }
     }
 
+    [Test]
+    public async Task Short_lived_keys_are_not_rewritten_by_the_compactions_of_other_keys()
+    {
+        await using IStorageEngine engine = await OpenAsync(new FaultyFileSystem(), new LsmOptions(), resources: null, shortLived: Rows);
+        Random random = new(1);
+        byte[] value = new byte[1_000];
+        for (int flush = 1; flush <= 13; flush++)
+        {
+            // Five flushes stage, four publish, and the rest come after the end.
+            StorageBatch batch = new();
+            for (int i = 0; i < (flush <= 5 ? 200 : 20); i++)
+            {
+                random.NextBytes(value);
+                batch.Put(Key(flush <= 5 ? Rows : Index, random.Next(), flush), value);
+            }
+
+            if (flush is > 5 and <= 9)
+                batch.DeleteRange(Key(Rows, 0, version: -1), Key(Rows, flush < 9 ? flush : int.MaxValue, version: -1));
+            batch.Put(Key(State, 0, version: 0), []);
+            await engine.WriteAsync(batch, StorageDurability.Buffered);
+            await engine.FlushAsync();
+            await UntilCompactedAsync(engine);
+        }
+
+        StorageStatistics statistics = engine.GetStatistics();
+        Assert.That(statistics.Levels.Sum(static level => level.Bytes), Is.InRange(160_000, 200_000), "only the others are left");
+        Assert.That(statistics.CompactionBytesWritten, Is.LessThan(400_000), "the short-lived keys have a million bytes");
+    }
+
+    [Test]
+    public async Task Short_lived_keys_with_range_deletes_agree_with_a_model([Range(1, 3)] int seed)
+    {
+        Load load = new(seed);
+        await using IStorageEngine engine = await OpenAsync(new FaultyFileSystem(), s_options, resources: null, shortLived: Rows);
+        Random random = new(seed);
+        for (int step = 1; step <= 150; step++)
+        {
+            await engine.WriteAsync(random.Next(2) == 0 ? load.Next() : load.NextEntries(), StorageDurability.Buffered);
+            if (random.Next(3) > 0)
+                continue;
+            await engine.FlushAsync();
+            await UntilCompactedAsync(engine);
+            Assert.That(Read(engine, snapshot: null).SequenceEqual(load.Entries), $"seed {seed}, step {step}");
+        }
+    }
+
     /// <returns>The states from the last flush on.</returns>
     private static async Task<List<string[]>> LoadAsync(FaultyFileSystem files, StorageResources resources)
     {
@@ -154,7 +200,8 @@ internal sealed class LsmBulkLoadTests
         return allowed;
     }
 
-    private static ValueTask<IStorageEngine> OpenAsync(IFileSystem files, LsmOptions options, StorageResources? resources) =>
+    private static ValueTask<IStorageEngine> OpenAsync(
+        IFileSystem files, LsmOptions options, StorageResources? resources, byte? shortLived = null) =>
         StorageEngines.Lsm(options).OpenAsync(new StorageEngineContext
         {
             Directory = "/db",
@@ -162,6 +209,7 @@ internal sealed class LsmBulkLoadTests
             Resources = resources,
             WriteAheadLog = false,
             VersionSuffixBytes = SuffixBytes,
+            ScannedPrefix = shortLived is { } space ? new[] { space } : Array.Empty<byte>(),
         });
 
     private static async Task UntilCompactedAsync(IStorageEngine engine)
@@ -239,6 +287,16 @@ internal sealed class LsmBulkLoadTests
                     break;
             }
 
+            return batch;
+        }
+
+        public StorageBatch NextEntries()
+        {
+            StorageBatch batch = new();
+            _version++;
+            for (int entry = 0; entry < 8; entry++)
+                Put(batch, Key(Index, _random.Next(50), _version), bytes: 150);
+            Put(batch, Key(State, 0, version: 0), bytes: 4);
             return batch;
         }
 
