@@ -15,7 +15,7 @@ internal sealed class NodeRegistration(
     MetadataOptions options, KnownClusterState known, MetadataClient client, NodeAddresses addresses, LocalMembership membership,
     CancellationToken stop)
 {
-    private const int PeerLooksMax = 200;
+    private const int PeerLooksMax = 200, NodesToSpaceReports = 8;
     private static readonly TimeSpan s_peerLook = TimeSpan.FromMilliseconds(10);
     private readonly SemaphoreSlim _segmentBegan = new(0);
     private readonly CancellationTokenSource _takingPart = CancellationTokenSource.CreateLinkedTokenSource(stop);
@@ -33,6 +33,18 @@ internal sealed class NodeRegistration(
             int agreed = known.State.FeatureLevel;
             return level > agreed && options.Link?.HasClientBelow(level) == true ? agreed : level;
         }
+    }
+
+    /// <summary>The wait before a node reports a new segment, so that all nodes together report less than one a second.</summary>
+    /// <remarks>
+    /// Each report is a new cluster state, which every node reads whole. Nodes with equal loads begin their segments together, so their
+    /// pauses differ. The peers hear of the log's end twice a second in any case (R38).
+    /// </remarks>
+    public static TimeSpan PauseBeforeReport(ClusterState state, string nodeId)
+    {
+        NodeInfo[] others = [.. state.NodesExcept(nodeId)];
+        return others.Length + 1 < NodesToSpaceReports ? TimeSpan.Zero
+            : TimeSpan.FromSeconds(others.Length + (2 * others.Count(other => string.CompareOrdinal(other.NodeId, nodeId) < 0)));
     }
 
     /// <summary>Schedules a report of the log's end, after the node log has rolled to a new segment. Does not block.</summary>
@@ -117,6 +129,7 @@ internal sealed class NodeRegistration(
         while (true)
         {
             await _segmentBegan.WaitAsync(stop).ConfigureAwait(false);
+            await Task.Delay(PauseBeforeReport(known.State, options.NodeId), stop).ConfigureAwait(false);
             while (_segmentBegan.CurrentCount > 0)
                 await _segmentBegan.WaitAsync(stop).ConfigureAwait(false);
             ulong end = options.LogEnd();

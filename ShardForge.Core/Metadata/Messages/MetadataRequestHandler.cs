@@ -20,6 +20,7 @@ internal sealed class MetadataRequestHandler(
     private const int TimestampsPerRequestMax = 65_536;
 
     private readonly OraclePace _pace = new(Environment.ProcessorCount);
+    private volatile Tuple<ClusterState, byte[]>? _lastState;
 
     /// <summary>Handles a request of <see cref="Network.PeerService.Metadata"/>.</summary>
     /// <exception cref="InvalidDataException">The request is malformed.</exception>
@@ -32,7 +33,11 @@ internal sealed class MetadataRequestHandler(
             ProposeRequest question => await AnswerAsync(from, question, cancellationToken).ConfigureAwait(false),
             _ => new NotKnownAnswer(),
         };
-        return answer.Encode();
+        if (answer is not StateAnswer { State: { } state })
+            return answer.Encode();
+
+        // All nodes that wait for a new state get it at once, so it is encoded for the first.
+        return (_lastState is { } last && ReferenceEquals(last.Item1, state) ? last : _lastState = new(state, answer.Encode())).Item2;
     }
 
     private async ValueTask<MetadataMessage> AnswerAsync(string from, TimestampsRequest request, CancellationToken cancellationToken)

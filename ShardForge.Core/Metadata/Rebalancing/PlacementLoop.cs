@@ -31,6 +31,9 @@ internal sealed class PlacementLoop(
     /// <summary>How long the target node of a new replica may be unreachable before the step is cancelled.</summary>
     private static readonly TimeSpan s_addPatience = TimeSpan.FromSeconds(15);
 
+    /// <summary>A plan compares each shard with each node, so the pause between plans without news grows with every so many.</summary>
+    private const int NodesPerPlanInterval = 16;
+
     private static readonly TimeSpan s_planInterval = TimeSpan.FromMilliseconds(500);
     private static readonly TimeSpan s_waitsInterval = TimeSpan.FromSeconds(5);
 
@@ -64,7 +67,8 @@ internal sealed class PlacementLoop(
                 _deadSince.Clear();
             }
 
-            await known.NextRoundAsync(seen.Version, s_planInterval).ConfigureAwait(false);
+            TimeSpan pause = s_planInterval * (1 + (seen.Nodes.Count / NodesPerPlanInterval));
+            await known.NextRoundAsync(seen.Version, pause).ConfigureAwait(false);
         }
     }
 

@@ -15,7 +15,7 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
     /// <summary>The number of unanswered requests in a row after which a connected node is reported.</summary>
     private const int MissesMax = 10;
 
-    private const int NodesPerCall = 3, CallsPerPollMax = 3;
+    private const int NodesPerCall = 3, CallsPerPollMax = 3, ReportsPerCallMax = 9;
 
     private static readonly TimeSpan s_askLimit = TimeSpan.FromSeconds(1), s_askAgain = TimeSpan.FromMilliseconds(20);
 
@@ -54,10 +54,16 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
     }
 
     /// <summary>Asks every node for its health, which it knows without I/O, and corrects the router's cache of leaders.</summary>
-    /// <remarks>In a large cluster in which all is well, only every second or third call asks.</remarks>
+    /// <remarks>
+    /// In a large cluster in which all is well, only some calls ask, so that a node reads about nine reports for each. The metadata group's
+    /// leader places shards by the reports, and lets no more than three calls pass.
+    /// </remarks>
     public async Task PollAsync(ClusterState state)
     {
-        if (++_callsSincePoll < Math.Min((_known.Count + 1) / NodesPerCall, CallsPerPollMax) && IsAllWell(state))
+        int nodeCount = _known.Count + 1, calls = Math.Min(nodeCount / NodesPerCall, CallsPerPollMax);
+        if (replicas.FindGroup(ShardId.Metadata) is not { Status.IsLeader: true })
+            calls = Math.Max(calls, nodeCount / ReportsPerCallMax);
+        if (++_callsSincePoll < calls && IsAllWell(state))
             return;
         _callsSincePoll = 0;
         long round = Interlocked.Increment(ref _lastRound);
