@@ -120,17 +120,16 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
         return new(process, db, new(db, benchmark));
     }
 
-    /// <summary>Repeats a step once a second, until the cluster's state has stayed the same for some seconds.</summary>
+    /// <summary>Repeats a step once a second, until the shards and the oracle have stayed where they are for some seconds.</summary>
     private async Task SettleAsync(int quietSeconds, Func<Task> step)
     {
         for (int second = 0, quiet = 0; quiet < quietSeconds; second++)
         {
             if (second == SettleSecondsMax)
                 Report.Fail($"The shards still move after {SettleSecondsMax} s of a steady load.");
-            ClusterState before = State;
-            Member? oracle = LeaderOf(ShardId.Metadata);
+            string before = DescribePlacement();
             await Task.WhenAll(step(), Task.Delay(TimeSpan.FromSeconds(1)));
-            quiet = State.Version == before.Version && LeaderOf(ShardId.Metadata) == oracle ? quiet + 1 : 0;
+            quiet = DescribePlacement() == before ? quiet + 1 : 0;
         }
     }
 
@@ -179,6 +178,9 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
     }
 
     private Member? LeaderOf(ShardId shard) => Array.Find(_nodes, node => node.Db.Node.FindGroup(shard) is { Status.IsLeader: true });
+
+    private string DescribePlacement() => LeaderOf(ShardId.Metadata)?.Process.Name
+        + string.Join(' ', State.Shards.Select(static shard => (shard.Slots, shard.Group.PlacementEpoch, shard.PreferredLeader)));
 
     private string DescribeRoles(Member node)
     {
