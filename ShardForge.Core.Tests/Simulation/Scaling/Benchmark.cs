@@ -32,6 +32,9 @@ internal sealed record Benchmark
     /// <summary>The seconds for which the shard map must stay the same under load before the measurement begins.</summary>
     public int Settle { get; init; }
 
+    /// <summary>The seconds after which the run goes on although shards still move.</summary>
+    public int SettleMax { get; init; } = 120;
+
     /// <summary>The databases for each node of <see cref="Way.Tenants"/>.</summary>
     public int Databases { get; init; } = 6;
 

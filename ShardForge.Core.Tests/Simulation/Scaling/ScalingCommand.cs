@@ -26,6 +26,12 @@ internal static class ScalingCommand
         DefaultValueFactory = static _ => 20,
     };
 
+    private static readonly Option<int> s_settleMax = new("--settle-max")
+    {
+        Description = "The seconds after which a run goes on although shards still move. Its phases then say so.",
+        DefaultValueFactory = static _ => 120,
+    };
+
     private static readonly Option<int> s_databases =
         new("--databases") { Description = "The tenants' databases for each node.", DefaultValueFactory = static _ => 6 };
 
@@ -49,7 +55,7 @@ internal static class ScalingCommand
         new("--floor") { Description = "Fails if a size gains less than this share of the ideal over the first, such as 0.5." };
 
     public static Option[] Options =>
-        [s_ways, s_nodes, s_clients, s_settle, s_databases, s_shards, s_create, s_alter, s_profile, s_prices, s_floor];
+        [s_ways, s_nodes, s_clients, s_settle, s_settleMax, s_databases, s_shards, s_create, s_alter, s_profile, s_prices, s_floor];
 
     public static int Run(ParseResult given, int[] seeds, bool keepsTrace)
     {
@@ -90,6 +96,7 @@ internal static class ScalingCommand
         Clients = given.GetValue(s_clients),
         Shards = given.GetValue(s_shards),
         Settle = given.GetValue(s_settle),
+        SettleMax = given.GetValue(s_settleMax),
         Databases = given.GetValue(s_databases),
         Create = given.GetValue(s_create),
         Alter = given.GetValue(s_alter),
