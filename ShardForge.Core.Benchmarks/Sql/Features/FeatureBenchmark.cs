@@ -180,7 +180,7 @@ internal sealed class FeatureBenchmark(string[] args)
                 await meter.MeasureAsync(operations, longer * Duration, runsMax);
             Run(servers, feature?.Writes is null ? null : feature.Before);
             return await meter.MeasureAsync(operations, longer * Duration, runsMax,
-                servers == _theirs && feature?.Writes is { } table ? () => Run(servers, $"vacuum {table}") : null);
+                servers == _theirs && feature is { IsLarge: true, Writes: { } table } ? () => Run(servers, $"vacuum {table}") : null);
         }
     }
 

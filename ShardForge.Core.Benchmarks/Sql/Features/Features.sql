@@ -1,5 +1,5 @@
 -- Each block is a feature: its name, and its small and large size for tables of a million rows. {n} is the size, and $1 is a random
--- id with {n} rows behind it. "before" runs untimed, and PostgreSQL's vacuum of the table in "writes" counts towards its CPU time.
+-- id with {n} rows behind it. "before" runs untimed. At the large size, PostgreSQL's vacuum of the table in "writes" counts too.
 
 -- read by key: 1, 1000
 select * from orders where id between $1 and $1 + {n} - 1

@@ -37,7 +37,7 @@ internal sealed class Meter(SqlServers servers)
     public async Task<Cost> MeasureAsync(IReadOnlyList<Action> operations, TimeSpan duration, int runsMax, Action? after = null)
     {
         await SettleAsync();
-        (double jit, double cpu) = (await JitAsync(), servers.CpuTime.TotalSeconds + OwnSeconds());
+        (double jit, double cpu) = (await JitAsync(), ServerSeconds() + OwnSeconds());
         (long allocated, long begun) = (GC.GetTotalAllocatedBytes(precise: true), Stopwatch.GetTimestamp());
         int[] runs = await Task.WhenAll(operations.Select(operation => Task.Factory.StartNew(() =>
         {
@@ -50,10 +50,13 @@ internal sealed class Meter(SqlServers servers)
         after?.Invoke();
         await SettleAsync();
         allocated = GC.GetTotalAllocatedBytes(precise: true) - allocated;
-        cpu = OwnSeconds() + servers.CpuTime.TotalSeconds - cpu;
+        cpu = OwnSeconds() + ServerSeconds() - cpu;
         jit = await JitAsync() - jit;
         return new Cost(seconds / count, (cpu - jit) / count, jit / count, allocated / count);
     }
+
+    // A backend that ends during a reading may count neither by itself nor towards its parent.
+    private double ServerSeconds() => Math.Max(servers.CpuTime.TotalSeconds, servers.CpuTime.TotalSeconds);
 
     // The children that have ended are the commands.
     private static double OwnSeconds() => Environment.CpuUsage.TotalTime.TotalSeconds
