@@ -1,6 +1,7 @@
 using System.Collections.Immutable;
 using ShardForge.Sql;
 using ShardForge.Sql.Rows.Feed;
+using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Tests.Sql.Wire;
 
 namespace ShardForge.Tests.Sql.Sessions;
@@ -85,6 +86,29 @@ public sealed class SlotStreamTests
         using SlotConsumer consumer = await StartAsync(tables, transactions);
         foreach (string transaction in expected)
             Assert.That(await consumer.ReadTransactionAsync(), Is.EqualTo(transaction));
+    }
+
+    [TestCase("insert into t values (1)", "alter publication p drop table t", "select", "I a 1")]
+    [TestCase("insert into t values (1)", "alter publication p drop table t", "insert into t values (2); delete from a", "I a 1")]
+    [TestCase("insert into t values (1); delete from t", "alter publication p set (publish = 'update')", "select", "I a 1; D a 1")]
+    [TestCase("insert into t values (1)", "alter publication p set (publish = 'delete')", "insert into t values (2); delete from b",
+        "I a 1; D b 2")]
+    [TestCase("insert into t values (1)", "alter publication p set (publish_via_partition_root)", "insert into t values (2)",
+        "I a 1; I t 2")]
+    [TestCase("savepoint s; insert into t values (2); rollback to s; insert into t values (2)", "alter publication p set table u",
+        "select", "I b 2")]
+    [TestCase("truncate a; insert into a values (1)", "alter publication p set (publish = 'update')", "select", "T a; I a 1")]
+    [TestCase("insert into t select 1; insert into u select generate_series(1, 9000)", "alter publication p drop table t", "select",
+        "I a 1")]
+    public async Task A_change_is_sent_although_another_session_withdraws_it_before_the_commit(
+        string first, string meanwhile, string second, string expected)
+    {
+        using SlotConsumer consumer = await StartAsync($"{Parts}; create table u (n int)",
+            "drop publication p; create publication p for table t");
+        await using ShardForgeConnection writer = await _node.Cluster.OpenAsync($"begin; {first}");
+        await _node.ExecuteAsync(meanwhile);
+        await writer.RunAsync($"{second}; commit");
+        Assert.That(await consumer.ReadTransactionAsync(), Is.EqualTo(expected));
     }
 
     // The truncate is hidden from the journal, and the records lose what version 0.6 did not write.

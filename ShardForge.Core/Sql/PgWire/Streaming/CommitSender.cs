@@ -82,7 +82,7 @@ internal sealed class CommitSender(SqlSession session, SlotStream stream, Output
     private async ValueTask SendJournalAsync(PublishedCommit commit, bool isBeforeTruncate)
     {
         CommitJournal journal = commit.Commit.Journal!;
-        JournalTables tables = new(commit.Before, each => options.Publications.Contains(each.Name));
+        JournalTables tables = new(commit.Before, name => options.Publications.Contains(name));
         await foreach (JournalRecord[] some in journal.ReadAsync(cancellationToken).ConfigureAwait(false))
         {
             foreach (JournalRecord record in some)
@@ -111,6 +111,9 @@ internal sealed class CommitSender(SqlSession session, SlotStream stream, Output
             case JournalAction.Catalog:
                 tables.Add(record);
                 return default;
+            case JournalAction.Membership:
+                tables.AddMembership(record);
+                return default;
             case JournalAction.Message:
                 if (options.SendsMessages)
                     stream.Output.WriteMessage(record.OldKey, Encoding.UTF8.GetString(record.Key), record.New);
@@ -132,11 +135,11 @@ internal sealed class CommitSender(SqlSession session, SlotStream stream, Output
         Use(catalog);
         List<PublishedRelation> whole = [];
         List<PublishedTable> partitions = [];
-        foreach (IGrouping<PublishedRelation, PublishedTable> leaves in tables.FindTruncated(record, truncate)
-            .GroupBy(static table => table.Relation))
+        foreach (IGrouping<long, PublishedTable> leaves in tables.FindTruncated(record, truncate)
+            .GroupBy(static table => table.Relation.Table.Id))
         {
-            if (catalog.TreeOf(leaves.Key.Table).Count(static table => !table.IsPartitioned) == leaves.Count())
-                whole.Add(leaves.Key);
+            if (catalog.TreeOf(catalog.GetTable(leaves.Key)).Count(static table => !table.IsPartitioned) == leaves.Count())
+                whole.Add(leaves.First().Relation);
             else
                 partitions.AddRange(leaves);
         }

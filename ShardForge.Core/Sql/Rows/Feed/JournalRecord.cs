@@ -18,6 +18,9 @@ internal enum JournalAction
 
     /// <summary>The transaction's DDL has changed a row of the catalog. Its key is <c>Old</c>, and its value <c>New</c>.</summary>
     Catalog = 6,
+
+    /// <summary>The publications that have a table for the records after this one. See <see cref="JournaledMembership"/>.</summary>
+    Membership = 7,
 }
 
 /// <summary>The catalog with which a <see cref="JournalRecord"/> is decoded. The numbers are stored.</summary>
@@ -38,8 +41,8 @@ internal enum JournalCatalog
 /// record    | length of the rest 4, big-endian | catalog, flags and action 1 | Key | New | OldKey | Old |
 /// part      | length, or -1 for null, as an integer of a key | bytes |
 /// </code>
-/// A stream of version 0.6 ignores the catalog's two bits, and takes an unknown action for a change of a row. So a truncate and a catalog
-/// row have <see cref="NoRow"/> as their key, with which it skips them.
+/// A stream of version 0.6 ignores the catalog's two bits, and takes an unknown action for a change of a row. So the actions after
+/// a message have <see cref="NoRow"/> as their key, with which it skips them.
 /// </remarks>
 /// <param name="Action">What has happened.</param>
 /// <param name="Key">The row's key after the change, or the prefix of a message.</param>

@@ -45,10 +45,14 @@ internal sealed class TransactionJournal(TransactionStore store, CatalogImage ca
     public static JournalMode ModeOf(TransactionStore store, CatalogImage? catalog, Table table, bool isLoad = false)
     {
         JournalMode mode = ChooseMode(store, catalog, table, isLoad);
+        if (mode == JournalMode.None)
+            return mode;
 
         // A cascade may reach a table that a trigger of its statement has given new storage.
-        if (mode != JournalMode.None && store.Uncommitted is not null)
+        if (store.Uncommitted is not null)
             store.Journal!.AddCatalog(catalog?.FindTable(table.Id)?.StorageId == table.StorageId ? catalog : store.Catalog!);
+        if (catalog is not null)
+            store.Journal!.AddMembership(catalog, table);
         return mode;
     }
 
@@ -96,6 +100,7 @@ internal sealed class TransactionJournal(TransactionStore store, CatalogImage ca
         journal.State = journal.State with { Slot = journal.State.Slot ?? JournalKeys.FixedSlotOf(catalog) };
         journal.Order?.Abandon();
         journal.AddCatalog(catalog);
+        recorded.ForEach(table => journal.AddMembership(catalog, table));
         journal.Add(new JournaledTruncate(options, recorded.ConvertAll(static table => table.Id)).ToRecord());
         journal.Write(isLast: false);
     }
@@ -138,24 +143,33 @@ internal sealed class TransactionJournal(TransactionStore store, CatalogImage ca
             Pending = (State.Pending ?? [])
                 .Push(record with { Catalog = State.Catalog is null ? JournalCatalog.Earlier : JournalCatalog.Own }),
             PendingBytes = State.PendingBytes + record.Bytes,
-            Slot = State.Slot ?? (store.Schema is null ? NamespaceKey.SlotOf(record.Key) : JournalKeys.FixedSlotOf(catalog)),
+            Slot = State.Slot ?? (record.Action == JournalAction.Membership ? null
+                : store.Schema is null ? NamespaceKey.SlotOf(record.Key) : JournalKeys.FixedSlotOf(catalog)),
         };
     }
 
-    /// <summary>Writes the remaining records before the commit. A single change needs none, because the commit shows all of it.</summary>
+    /// <summary>Writes the remaining records before the commit.</summary>
+    /// <remarks>The single change of an autocommit statement needs none: the commit shows all of it, and counts as its time.</remarks>
     public void Complete()
     {
-        if (State is { KeyCount: 0, Pending: { } only } && only.Pop().IsEmpty && only.Peek().OldKey is null && store.Schema is null)
+        if (State is { KeyCount: 0, Pending: { } pending } && store is { Schema: null, Session.Transaction.Status: TransactionStatus.Idle }
+            && pending.Where(static each => each.IsOfRow).Take(2).ToArray() is [] or [{ OldKey: null }])
+        {
             State = default;
+        }
+
         Write(isLast: true);
     }
 
     private static TransactionJournal Of(TransactionStore store, CatalogImage catalog) => store.Journal ??= new(store, catalog);
 
-    private static JournalMode WantedBy(CatalogImage catalog, Table table) =>
-        ((ConcurrentDictionary<long, JournalMode>)catalog.GetDerived(
-            s_modesKey, static (_, _) => new ConcurrentDictionary<long, JournalMode>(), state: 0))
-        .GetOrAdd(table.Id, static (_, of) => Find(of.Catalog, of.Table), (Catalog: catalog, Table: table));
+    private static JournalMode WantedBy(CatalogImage catalog, Table table) => PublishingOf(catalog, table).Mode;
+
+    private static Publishing PublishingOf(CatalogImage catalog, Table table) =>
+        ((ConcurrentDictionary<long, Publishing>)catalog.GetDerived(
+            s_modesKey, static (_, _) => new ConcurrentDictionary<long, Publishing>(), state: 0))
+        .GetOrAdd(table.Id, static (_, of) => new(Find(of.Catalog, of.Table), JournaledMembership.Write(of.Catalog, of.Table)),
+            (Catalog: catalog, Table: table));
 
     private static JournalMode Find(CatalogImage catalog, Table table) =>
         !catalog.Defined.Publications.Any(each => each.FindPublishedAs(catalog, table) is not null) ? JournalMode.None
@@ -171,6 +185,15 @@ internal sealed class TransactionJournal(TransactionStore store, CatalogImage ca
         State.Modes is { } modes && modes.TryGetValue(table.Id, out JournalMode mode) ? mode : null;
 
     private void SetMode(Table table, JournalMode mode) => State = State with { Modes = (State.Modes ?? []).SetItem(table.Id, mode) };
+
+    private void AddMembership(CatalogImage planned, Table table)
+    {
+        byte[] membership = PublishingOf(planned, table).Membership;
+        if (State.Memberships is { } known && known.TryGetValue(table.Id, out byte[]? last) && last.AsSpan().SequenceEqual(membership))
+            return;
+        State = State with { Memberships = (State.Memberships ?? []).SetItem(table.Id, membership) };
+        Add(new(JournalAction.Membership, JournalRecord.NoRow, New: null) { Old = membership });
+    }
 
     /// <summary>Records the rows of a statement's catalog that the transaction's own DDL has changed since the last call.</summary>
     /// <remarks>The values are taken from the catalog, because the writes may have half of a DDL statement that is still running.</remarks>
@@ -200,7 +223,7 @@ internal sealed class TransactionJournal(TransactionStore store, CatalogImage ca
         ArrayBufferWriter<byte> bytes = new((int)Math.Min(State.PendingBytes, PendingBytesMax));
         foreach (JournalRecord record in pending.Reverse())
         {
-            bool isStored = refersToRows && !RowEncoding.HasLargeValues(record.New)
+            bool isStored = refersToRows && record.IsOfRow && !RowEncoding.HasLargeValues(record.New)
                 && Transaction.Writes.TryGet(record.Key, out byte[]? stored) && stored == record.New;
             (isStored ? record with { New = null } : record).Write(bytes);
         }
@@ -217,11 +240,16 @@ internal sealed class TransactionJournal(TransactionStore store, CatalogImage ca
         State = State with { Pending = null, PendingBytes = 0, KeyCount = number };
     }
 
+    private readonly record struct Publishing(JournalMode Mode, byte[] Membership);
+
     /// <summary>The records that wait, the latest on top, and the number and the slot of the keys that are written.</summary>
     internal readonly record struct Progress(ImmutableStack<JournalRecord>? Pending, long PendingBytes, int KeyCount, Slot? Slot)
     {
         /// <summary>How each table is recorded, by its id.</summary>
         public ImmutableDictionary<long, JournalMode>? Modes { get; init; }
+
+        /// <summary>The last <see cref="JournalAction.Membership"/> of each table, by its id.</summary>
+        public ImmutableDictionary<long, byte[]>? Memberships { get; init; }
 
         /// <summary>The rows of the catalog that the records so far describe, or null if they have no DDL.</summary>
         public SortedMap? Catalog { get; init; }
