@@ -41,6 +41,9 @@ internal static class FeatureLevels
     /// <summary>Stored calls of <c>float8_accum</c> and its relatives.</summary>
     public const int FloatAccumulators = Release07;
 
+    /// <summary>Stored texts with OLD or NEW in RETURNING, or with the forms of MERGE that PostgreSQL 17 has added.</summary>
+    public const int ReturnedVersions = Release07;
+
     /// <summary>Commit timestamps that are rounded up to the next one that the oracle can issue (R174).</summary>
     public const int SpacedCommits = Release06;
 

@@ -31,6 +31,10 @@ internal sealed class CallBinder(BindContext plan, ExpressionBinder expressions)
             return routine;
         if (FindRangeType(call) is { } range)
             return BindWith([RangeFunctions.ConstructorOf(range)], call, scope);
+
+        // A dump with statistics has these calls after its data. False says that none were taken over, and ANALYZE gathers its own.
+        if (call.Name is { Schema: null or "pg_catalog", Name: "pg_restore_relation_stats" or "pg_restore_attribute_stats" })
+            return new ConstantValue(SqlTypes.Boolean, SqlValue.From(false));
         if (MissingFeatures.IsFunction(call.Name) && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0)
             throw SqlException.NotSupported($"Function {call.Name.Name}", call.Position);
         if (FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count == 0 && plan.Types.FindMissingMultirange(call.Name) is { } missing)

@@ -223,6 +223,14 @@ internal sealed class ExpressionBinder
 
     private BoundExpression BindCast(CastExpression cast, Scope scope)
     {
+        // COLLATE gives an untyped parameter no type, so the parameter is read as the domain, and is not cut to its length.
+        if (cast.Operand is CollateExpression { Operand: ParameterReference or NamedParameter } collate
+            && Types.Resolve(cast.Type) is { Parent: not null, IsCollatable: true }
+            && Bind(collate.Operand, scope).Type == SqlTypes.Unknown)
+        {
+            return BindCollate(collate with { Operand = cast with { Operand = collate.Operand } }, scope);
+        }
+
         BoundExpression operand = cast.Operand is ArrayConstructor { Elements.Count: > 0 } array
             && Types.Resolve(cast.Type) is { Base: { IsArray: true } type } declared
             ? BindArray(array, declared,

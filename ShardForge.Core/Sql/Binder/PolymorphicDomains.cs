@@ -43,8 +43,9 @@ internal static class PolymorphicDomains
     }
 
     /// <remarks>
-    /// A value that does not fit the domain keeps the base type, and so does the call's result. PostgreSQL refuses it, but programs and
-    /// views of released versions may have <c>array_remove(a, null)</c> for an array of a NOT NULL domain.
+    /// A value that is too long for the domain is refused, unless a stored definition has it. One that violates a constraint keeps the
+    /// base type, and so does the call's result. PostgreSQL refuses that too, but programs and views of released versions may have
+    /// <c>array_remove(a, null)</c> for an array of a NOT NULL domain.
     /// </remarks>
     private static BoundExpression ConvertUntyped(BindContext plan, BoundExpression untyped, SqlType domain, bool needsDomain)
     {
@@ -53,7 +54,7 @@ internal static class PolymorphicDomains
         BoundExpression value = plan.Types.CastImplicitly(untyped, domain.Base);
         BoundExpression rounded = plan.Types.Assign(value, domain.Base, domain.ParentModifier, 0);
         if (!Succeeds(rounded))
-            return value;
+            return plan is { View: null, IsInStoredText: false } && untyped is ConstantValue { IsStored: false } ? rounded : value;
         return needsDomain && plan.Types.Domains.Constrain(rounded, domain) is var converted && Succeeds(converted) ? converted : rounded;
 
         bool Succeeds(BoundExpression conversion)

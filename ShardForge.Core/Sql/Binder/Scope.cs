@@ -511,6 +511,8 @@ internal sealed class Scope(Scope? outer)
     {
         if (parts[^1] is "cmin" or "cmax" && Tables.Count > 0)
             return SqlException.NotSupported($"The system column {parts[^1]}", position);
+        if (parts is ["system_user"])
+            return SqlException.NotSupported("SYSTEM_USER", position);
         if (parts.Count == 1)
             return new SqlException(SqlState.UndefinedColumn, $"column \"{parts[0]}\" does not exist", position);
         for (Scope? scope = this; scope is not null; scope = scope.Outer)

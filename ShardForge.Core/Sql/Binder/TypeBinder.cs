@@ -76,7 +76,9 @@ internal sealed class TypeBinder(BindContext plan)
     {
         SqlType type = Resolve(reference);
         return Convert(operand, type, TypeModifier.Encode(type, reference), CastContext.Explicit, reference.Position)
-            ?? throw CastErrors.CannotCast(operand.Type, type, reference.Position);
+            ?? throw (plan.OnlyBinds && MissingFeatures.IsCast(operand.Type, type)
+                ? SqlException.NotSupported($"A cast from {operand.Type} to {type}", reference.Position)
+                : CastErrors.CannotCast(operand.Type, type, reference.Position));
     }
 
     /// <summary>Applies an implicit cast, such as that of an argument to the parameter type of the resolved overload.</summary>

@@ -44,6 +44,8 @@ internal sealed class CatalogCollations(CatalogImage catalog)
     /// <summary>Returns the error for a name that was not found.</summary>
     public static SqlException Missing(ObjectName name)
     {
+        if (name.Name is "pg_c_utf8" or "pg_unicode_fast")
+            return SqlException.NotSupported($"The collation {name.Name}", name.Position);
         if (name.Name.EndsWith(IcuSuffix, StringComparison.Ordinal))
             _ = Icu.Required;
         return name is { Schema: null or SystemRelation.PgCatalog, Name: [>= 'a' and <= 'z', _, '_', >= 'A' and <= 'Z', ..] }

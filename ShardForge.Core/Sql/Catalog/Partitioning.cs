@@ -42,6 +42,12 @@ internal static class Partitioning
             yield return each;
     }
 
+    /// <summary>Returns a table's column with the identity that it has from a partitioned table above it, as in PostgreSQL 17.</summary>
+    public static Column WithIdentity(this CatalogImage catalog, Table table, Column column) =>
+        table.Parent != 0 && column is { Default: null, SequenceId: null } && catalog.LineOf(table).SelectMany(static each => each.Columns)
+            .FirstOrDefault(each => each.Identity != IdentityKind.None && each.Name == column.Name) is { } above
+            ? column with { Identity = above.Identity, SequenceId = above.SequenceId } : column;
+
     /// <summary>Returns the ordinal in <paramref name="other"/> of a column of one of its ancestors or partitions.</summary>
     public static int OrdinalIn(this Column column, Table other) =>
         other.FindColumn(column.Name) is >= 0 and int ordinal && KeepsValues(column.Type, other.Columns[ordinal].Type) ? ordinal

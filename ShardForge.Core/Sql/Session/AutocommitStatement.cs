@@ -19,7 +19,7 @@ namespace ShardForge.Sql.Session;
 /// locks, and so waits as the statement would have in PostgreSQL.</remarks>
 internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, int index)
 {
-    // DDL has no transaction timeout, because its duration depends on the table's size. Only statement_timeout limits it.
+    // The attempts of DDL have no time limit of their own, because its duration depends on the table's size.
     private static readonly TransactionOptions s_definitions = SettingsView.OptionsFor(TimeSpan.Zero) with { MaxAttempts = 100 };
 
     private readonly long _lockClock = session.Engine.Locks.Local.Clock;

@@ -28,6 +28,9 @@ internal sealed class BatchOutcome(CancellationToken stopping)
 
     public bool HasCommitted => _progress != Progress.Nothing;
 
+    /// <summary>Tells whether a cancellation is that of <c>transaction_timeout</c>.</summary>
+    public TransactionClock? Clock { get; set; }
+
     public void BeginBatch() => (_progress, _hasSentCommit) = (Progress.Nothing, false);
 
     /// <summary>Notes a transaction that has ended in any way. An <see cref="OutOfMemoryException"/> can replace any outcome.</summary>
@@ -55,6 +58,8 @@ internal sealed class BatchOutcome(CancellationToken stopping)
             error = new(SqlState.AdminShutdown, "the node is stopping", innerException: thrown);
         }
 
+        if (error?.SqlState == SqlState.Cancelled && Clock is { HasExpired: true })
+            error = TransactionClock.TimedOut(thrown);
         string? committed = error is null or { SqlState: SqlState.OutcomeUnknown } ? null : _progress switch
         {
             Progress.Statement => "the statement has committed, but its result was not sent",

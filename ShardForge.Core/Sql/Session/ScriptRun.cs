@@ -193,6 +193,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
             StatementResult? result = null;
             session.Engine.Client.Context.ThrowIfRejected();
             if (IsTopLevel)
+                session.Clock?.BeginStatement(ends: index is null || Text.Statements[index.Value].Statement is Commit or Rollback);
+            if (IsTopLevel)
                 await StatementAdmission.EnterAsync(session, index is null ? null : Text.Statements[index.Value].Statement, Cancellation)
                     .ConfigureAwait(false);
             if (!session.Lease.IsCertain)
@@ -271,6 +273,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
         _executed = null;
         _call.Dispose();
         _call = default;
+        if (IsTopLevel)
+            session.Outcome.Clock?.EndStatement();
         if (session.Transaction.Status != TransactionStatus.Idle)
             return;
         session.Locks.EndTransaction();

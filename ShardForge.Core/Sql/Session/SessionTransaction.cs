@@ -315,6 +315,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         _savepoints.Clear();
         Status = TransactionStatus.Idle;
         IsImplicit = false;
+        session.Outcome.Clock?.EndTransaction();
     }
 
     // ---- savepoints (a name may be reused, and then refers to the latest savepoint)

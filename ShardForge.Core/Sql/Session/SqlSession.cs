@@ -175,6 +175,9 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     public BatchOutcome Outcome => field ??= new BatchOutcome(Engine.Client.Context.Stopping);
 
+    /// <summary>What enforces <c>transaction_timeout</c>, or null if the session has never had one.</summary>
+    public TransactionClock? Clock => Outcome.Clock ??= Settings.View.TransactionTimeout > TimeSpan.Zero ? new(this) : null;
+
     /// <summary>The head of the session's list of cached fast-path states, or null if no statement has taken a fast path.</summary>
     public FastPathRun? NewestFastPathRun { get; set; }
 
@@ -650,6 +653,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public void Dispose()
     {
         Transaction.Rollback();
+        Outcome.Clock?.Dispose();
         _channels?.Reset();
         _locks?.EndSession();
         _tableLocks?.Dispose();

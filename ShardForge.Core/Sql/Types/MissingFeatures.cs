@@ -33,6 +33,18 @@ internal static class MissingFeatures
         "pg_read_file", "pg_read_binary_file", "pg_ls_dir", "pg_reload_conf", "pg_sequence_parameters",
         "erf", "erfc", "pg_stat_get_numscans",
         "pg_stat_reset", "to_regoper", "to_regoperator",
+        "array_reverse", "array_sort", "casefold", "crc32", "crc32c", "gamma", "lgamma", "has_largeobject_privilege",
+        "icu_unicode_version", "unicode_assigned", "unicode_version", "jsonb_populate_record_valid", "json_exists", "json_query",
+        "json_scalar", "json_serialize", "json_value", "pg_basetype", "pg_column_toast_chunk_id", "pg_get_acl", "pg_get_loaded_modules",
+        "pg_get_sequence_data", "pg_get_wait_events", "pg_split_walfile_name", "pg_clear_attribute_stats", "pg_clear_relation_stats",
+        "to_bin", "to_oct", "to_regtypemod", "uuid_extract_timestamp", "uuid_extract_version", "uuidv4", "xmltext",
+    ];
+
+    // PostgreSQL 17 and 18 have added these to functions that exist here.
+    private static readonly HashSet<string> s_overloads =
+    [
+        "json_strip_nulls(json, boolean)", "jsonb_strip_nulls(jsonb, boolean)", "max(bytea)", "min(bytea)", "max(record)", "min(record)",
+        "random(integer, integer)", "random(bigint, bigint)", "random(numeric, numeric)", "reverse(bytea)",
     ];
 
     private static readonly string[] s_functionPrefixes =
@@ -48,6 +60,13 @@ internal static class MissingFeatures
 
     public static bool IsFunction(ObjectName name) => IsType(name) || s_functions.Contains(name.Name)
         || Array.Exists(s_functionPrefixes, prefix => name.Name.StartsWith(prefix, StringComparison.Ordinal));
+
+    /// <summary>Whether a call, with the types of its arguments, is one that a later PostgreSQL has.</summary>
+    public static bool IsOverload(string call) => s_overloads.Contains(call);
+
+    /// <summary>Whether a cast is one between bytes and an integer, which PostgreSQL 18 has.</summary>
+    public static bool IsCast(SqlType source, SqlType target) =>
+        (source.Name, target.Name) is ("bytea", "int2" or "int4" or "int8") or ("int2" or "int4" or "int8", "bytea");
 
     public static SqlException MultirangeOf(SqlType range, int position) =>
         SqlException.NotSupported($"The multirange type of {range.Name}", position);

@@ -39,7 +39,9 @@ internal static class PrivilegeText
             out Privileges privilege) && !name.Contains(',', StringComparison.Ordinal) && (int)privilege is var bits
                 && (bits & (bits - 1)) == 0
             && bits != 0
-                ? privilege : throw new SqlException(state, $"unrecognized privilege type: \"{name}\"");
+                ? privilege
+                : word.Equals("maintain", StringComparison.OrdinalIgnoreCase) ? throw SqlException.NotSupported("The privilege MAINTAIN")
+                : throw new SqlException(state, $"unrecognized privilege type: \"{name}\"");
 
     /// <summary>Parses the result of <see cref="ToLetters"/>.</summary>
     public static (Privileges Privileges, Privileges Grantable) FromLetters(string text)

@@ -426,6 +426,9 @@ internal sealed record SettingsView(
     /// <summary>How long a client may be idle inside a transaction before its connection is closed. Zero means no limit.</summary>
     public TimeSpan IdleInTransactionTimeout { get; private init; }
 
+    /// <summary>How long a transaction may last before its statement is cancelled. Zero means no limit.</summary>
+    public TimeSpan TransactionTimeout { get; private init; }
+
     /// <summary>How long a statement waits for a lock before it looks for a deadlock.</summary>
     public TimeSpan DeadlockTimeout { get; private init; }
 
@@ -477,6 +480,7 @@ internal sealed record SettingsView(
             LogParameterLengthMax = (int)SettingParser.ToBytes("log_parameter_max_length", values["log_parameter_max_length"]),
             DeadlockTimeout = ParseTime(values, "deadlock_timeout"),
             Transactions = OptionsFor(ParseTime(values, "transaction_timeout")),
+            TransactionTimeout = ParseTime(values, "transaction_timeout"),
             IdleTimeout = ParseTime(values, "idle_session_timeout"),
             IdleInTransactionTimeout = ParseTime(values, "idle_in_transaction_session_timeout"),
         };

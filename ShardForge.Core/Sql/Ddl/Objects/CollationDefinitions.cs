@@ -86,6 +86,8 @@ internal sealed class CollationDefinitions(DdlContext context)
             return new Collation(0, CollationProvider.Icu, tag, isDeterministic);
         }
 
+        if (provider.Equals("builtin", StringComparison.OrdinalIgnoreCase))
+            throw SqlException.NotSupported("The collation provider builtin");
         if (!provider.Equals("libc", StringComparison.OrdinalIgnoreCase))
             throw Invalid($"unrecognized collation provider: {provider}");
         string order = options.GetValueOrDefault("locale") ?? Require("lc_collate");

@@ -86,6 +86,7 @@ internal sealed class PublicationDefinitions(DdlContext context)
         {
             "publish" => changed with { Actions = ParseActions(option) },
             "publish_via_partition_root" => changed with { IsViaRoot = option.ToBoolean() },
+            "publish_generated_columns" => throw SqlException.NotSupported("The publication parameter publish_generated_columns"),
             _ => throw new SqlException(SqlState.SyntaxError, $"unrecognized publication parameter: \"{option.Name}\""),
         });
     }

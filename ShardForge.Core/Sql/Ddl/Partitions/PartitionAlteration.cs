@@ -138,7 +138,8 @@ internal sealed class PartitionAlteration(DdlContext context)
             Invalid($"cannot add NO INHERIT constraint to partitioned table \"{table.Name}\""),
         AddConstraint { Constraint: KeyConstraint { UsingIndex: not null } } =>
             (SqlState.FeatureNotSupported, "ALTER TABLE / ADD CONSTRAINT USING INDEX is not supported on partitioned tables"),
-        AddConstraint { Constraint: ForeignKeyConstraint key } when isOnly || key.IsNotValid => (SqlState.WrongObjectType,
+        AddConstraint { Constraint: ForeignKeyConstraint key } when isOnly || key.IsNotValid => (
+            isOnly ? SqlState.WrongObjectType : SqlState.FeatureNotSupported,
             $"cannot {(isOnly ? "use ONLY for" : "add NOT VALID")} foreign key on partitioned table \"{table.Name}\""),
         _ => null,
     };

@@ -15,6 +15,8 @@ internal sealed class EventTriggerDefinitions(DdlContext context)
     {
         if (!context.Evaluation.Server!.User.IsSuperuser)
             throw AccessErrors.Denied($"permission denied to create event trigger \"{create.Name}\"");
+        if (create.Event == "login")
+            throw SqlException.NotSupported("An event trigger on login");
         if (create.Event is not (EventTrigger.CommandStart or EventTrigger.CommandEnd or EventTrigger.Drop or EventTrigger.Rewrite))
             throw new SqlException(SqlState.SyntaxError, $"unrecognized event name \"{create.Event}\"");
         if (create.Filters.FirstOrDefault(static filter => filter.Name != "tag") is { } other)

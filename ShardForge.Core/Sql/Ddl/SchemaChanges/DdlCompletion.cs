@@ -25,7 +25,7 @@ internal static class DdlCompletion
         await new DefinitionUpdate(context).RunAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables)
             VirtualColumnRules.Require(table);
-        await RequireLevelOfCallsAsync(context).ConfigureAwait(false);
+        await RequireLevelOfTextsAsync(context).ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())
         {
@@ -57,17 +57,22 @@ internal static class DdlCompletion
             work.Job.Filled = null;
     }
 
-    /// <summary>Raises the feature level for stored calls of built-in functions that an older node lacks.</summary>
-    private static async ValueTask RequireLevelOfCallsAsync(DdlContext context)
+    /// <summary>Raises the feature level for stored syntax and calls of built-in functions that an older node lacks.</summary>
+    private static async ValueTask RequireLevelOfTextsAsync(DdlContext context)
     {
         ClusterFeatures features = context.Store.Client.Context.Features;
         if (features.IsAgreed(FeatureLevels.Supported))
             return;
 
+        bool isNewer = context.Change.Routines.Exists(routine => NewerSyntax.HasRowVersions(routine, context.Catalog));
+        IEnumerable<string> bodies = context.Change.Routines
+            .SelectMany(static routine => routine.Parameters.Select(static each => each.Default).Append(routine.Body)).OfType<string>();
+
         // A routine's body is stored as it was written, so there the name may mean a function of the user's.
-        foreach (string text in context.Change.Texts.Concat(context.Change.Bodies).Distinct(StringComparer.Ordinal))
+        foreach (string text in context.Change.Texts.Concat(bodies).Distinct(StringComparer.Ordinal))
         {
             List<Token> tokens = Lexer.Read(text, null, out _);
+            isNewer |= NewerSyntax.IsIn(tokens);
             for (int at = 0; at < tokens.Count - 1; at++)
             {
                 if (LevelOfCall(tokens, at) is > FeatureLevels.MinSupported and int level
@@ -75,6 +80,12 @@ internal static class DdlCompletion
                         || tokens.ElementAtOrDefault(at - 1).Is(".")))
                     await features.RequireAsync(level, context.Cancellation, $"Stored calls of {tokens[at].Text}").ConfigureAwait(false);
             }
+        }
+
+        if (isNewer)
+        {
+            await features.RequireAsync(FeatureLevels.ReturnedVersions, context.Cancellation,
+                "Stored statements with RETURNING OLD or NEW, or with the MERGE of PostgreSQL 17,").ConfigureAwait(false);
         }
     }
 

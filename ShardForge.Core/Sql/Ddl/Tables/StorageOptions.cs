@@ -16,7 +16,7 @@ internal static class StorageOptions
         ? IndexMethods.ReadOptions(method!, options) : [.. options
         .Where(static option => option is not { Name: "oids", Value: "false" or "off" }).Select(static option =>
         option.Name is PlacedBy or "fillfactor" or "deduplicate_items" or "toast_tuple_target" or "parallel_workers" or "vacuum_truncate"
-            or "vacuum_index_cleanup" or "user_catalog_table" or "log_autovacuum_min_duration"
+            or "vacuum_index_cleanup" or "user_catalog_table" or "log_autovacuum_min_duration" or "vacuum_max_eager_freeze_failure_rate"
         || option.Name.StartsWith("autovacuum_", StringComparison.Ordinal) || option.Name.StartsWith("toast.", StringComparison.Ordinal)
             ? $"{option.Name}={option.Value ?? "true"}"
             : throw new SqlException(SqlState.InvalidParameterValue, $"unrecognized parameter \"{option.Name}\""))];

@@ -89,17 +89,18 @@ internal static class ObjectRelations
             ["atthasdef"] = static column => Flag(column.Expression is not null),
             ["atthasmissing"] = static column => Flag(column.Column?.Missing is not null && column.Relation.Index is null),
             ["attgenerated"] = static column => Text(column.Column?.Generated is null ? "" : column.Column.IsVirtual ? "v" : "s"),
-            ["attidentity"] = static column => Text(column.Column?.Identity switch
-            {
-                IdentityKind.Always => "a",
-                IdentityKind.ByDefault => "d",
-                _ => "",
-            }),
             ["attislocal"] = static column => Flag(PartitionRelations.IsLocal(column)),
             ["attinhcount"] = static column => Number(PartitionRelations.CountParents(column)),
             ["attstattarget"] = static column => Number(column.IsDropped ? 0 : column.Column?.Settings.StatisticsTarget
                 ?? column.Relation.Index?.StatisticsTargets.Skip(column.Number - 1).FirstOrDefault(-1) ?? -1),
         }.With("attcollation", static (column, context) => Number(CollationRelations.CollationOf(column.Type, context.Server!.Catalog)))
+            .With("attidentity", static (column, context) => Text((column is { Relation.Table: { } table, Column: { } own }
+                ? context.Server!.Catalog.WithIdentity(table, own) : column.Column)?.Identity switch
+            {
+                IdentityKind.Always => "a",
+                IdentityKind.ByDefault => "d",
+                _ => "",
+            }))
             .With("attacl", static (column, context) =>
             AccessList.ToValue(
                 context.Server!.Catalog.Security.GrantsOn(column.Relation.Oid, column.Id), context.Server!.Catalog.Security)),

@@ -33,6 +33,9 @@ internal sealed class InsertPlanner(PlanContext plan)
     /// <summary>Whether that MERGE returns the rows.</summary>
     public bool AreRowsRead { get; init; }
 
+    /// <summary>Whether that MERGE also reads the target's columns, so that the rows must pass the SELECT policies.</summary>
+    public bool MustBeVisible { get; init; }
+
     /// <summary>The columns whose slots have the inserted row, once the statement is planned.</summary>
     public ScopeTable? Inserted { get; private set; }
 
@@ -78,7 +81,7 @@ internal sealed class InsertPlanner(PlanContext plan)
 
         (RowConstraints rules, AsyncChecks? checks) = _changes.BindRules(table, target.Item.Names);
         Inserted = target.Names;
-        target.Security?.IsRead = AreRowsRead || insert.OnConflict is { Constraint: not null } or { Keys.Count: > 0 };
+        target.Security?.IsRead = MustBeVisible || insert.OnConflict is { Constraint: not null } or { Keys.Count: > 0 };
         target.Security?.NoteReads(target, scope, where: null, [], insert.Returning);
         Sequence?[] sequences = [.. table.Columns.Zip(columns,
             (own, given) => (own.SequenceId ?? given.SequenceId) is { } id ? plan.Catalog.GetSequence(id) : null)];

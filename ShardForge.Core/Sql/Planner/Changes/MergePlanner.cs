@@ -61,7 +61,8 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         plan.Subqueries.ConditionSubqueries.MoveFrom(matched);
 
         target.Security?.NoteReads(target, matched, where: null, [], []);
-        target.Security?.IsRead |= merge.Returning.Count > 0;
+        if (target.Security is { } security && merge.Returning.Count > 0)
+            NoteReads(security, target, matched, around);
         ScopeColumn? marker = keepsTarget ? new(plan.Layout, "", SqlTypes.Boolean, TypeModifier.None) { IsHidden = true } : null;
         if (marker is not null)
             source = new ExtendedItem(source, new ScopeTable("", [marker]), [new ConstantValue(SqlTypes.Boolean, SqlValue.From(true))]);
@@ -103,6 +104,22 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         PlanNode change = TriggerPlanner.Around(node, triggers);
         change = slots.Length == 0 ? change : SubqueryBinder.Apply(new ReturningNode(change, new SlotCopies(), slots), returning);
         return new QueryPlan(change, columns, IsCorrelated: false);
+    }
+
+    /// <summary>Finds out whether any clause reads the target, so that the rows which are returned must be visible.</summary>
+    private void NoteReads(RowSecurityPlanner security, ModifyTarget target, Scope matched, Scope around)
+    {
+        foreach (MergeBranch branch in merge.Branches.Where(static each => each.IsMatched))
+        {
+            Scope scope = branch.LacksSource ? new Scope(around) { Tables = { target.Names } } : matched;
+            security.NoteReads(target, scope, branch.Condition, (branch.Action as MergeUpdate)?.Assignments ?? [], []);
+        }
+
+        Scope ofAction = new(around), returning = new(ofAction);
+        returning.Tables.AddRange(matched.Tables);
+        plan.MergeAction = (ofAction, new SlotValue(SqlTypes.Text, TypeModifier.None, plan.Layout.Allocate()));
+        security.NoteReads(target, returning, where: null, [], merge.Returning);
+        plan.MergeAction = null;
     }
 
     /// <summary>Binds RETURNING, and has each branch fill the slots that it reads. <paramref name="marker"/> marks a source row.</summary>
@@ -205,6 +222,7 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
             CopiedRows = new QueryPlan(rows, given, IsCorrelated: false),
             IsOfMerge = true,
             AreRowsRead = merge.Returning.Count > 0,
+            MustBeVisible = merge.Returning.Count > 0 && target.Security is { IsRead: true },
         };
         PlanNode node = planner.Plan(insert).Node;
         _inserted[branch] = planner.Inserted!;

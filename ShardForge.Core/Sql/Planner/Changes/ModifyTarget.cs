@@ -113,7 +113,7 @@ internal sealed class ModifyTarget
 
     /// <summary>Returns a column with the default that an UPDATE uses, which a view does not take from its table.</summary>
     public Column GetColumnToUpdate(int ordinal) =>
-        _view is null ? Item.Table.Columns[ordinal] : WithViewDefault(Item.Table.Columns[ordinal]) with { Default = FindDefault(ordinal) };
+        _view is null ? TableColumns[ordinal] : WithViewDefault(TableColumns[ordinal]) with { Default = FindDefault(ordinal) };
 
     private string? FindDefault(int ordinal) => _view!.Columns
         .Where((column, i) => column.Default is not null && IsColumn(Names.Columns[i], ordinal)).FirstOrDefault()?.Default;
@@ -133,11 +133,8 @@ internal sealed class ModifyTarget
         : [.. TableColumns.Select((column, i) => column is { Generated: null, DeclaredType.Definition.Default: not null }
             && Names.Columns.Any(shown => shown.Original == Item.Names.Columns[i]) ? WithViewDefault(column) : column)];
 
-    // A partition draws from the identity of the table above it, and takes explicit values whatever that one says.
-    private IReadOnlyList<Column> TableColumns => Item.Table.Parent == 0 ? Item.Table.Columns : [.. Item.Table.Columns.Select(column =>
-        column is { Default: null, SequenceId: null } && _plan.Catalog.LineOf(Item.Table).SelectMany(static table => table.Columns)
-            .FirstOrDefault(each => each.Identity != IdentityKind.None && each.Name == column.Name) is { } above
-            ? column with { Identity = IdentityKind.ByDefault, SequenceId = above.SequenceId } : column)];
+    private IReadOnlyList<Column> TableColumns =>
+        Item.Table.Parent == 0 ? Item.Table.Columns : [.. Item.Table.Columns.Select(each => _plan.Catalog.WithIdentity(Item.Table, each))];
 
     /// <summary>Returns a table's column without a default of its own, as a view shows it.</summary>
     private static Column WithViewDefault(Column column) => column with { Default = null, SequenceId = null };

@@ -25,9 +25,13 @@ internal sealed class RowVersionNames(PlanContext plan, ModifyTarget target, Sco
         ScopeTable? AddNamed(string? name) => name is null ? null : scope.FindTable([name]) is null ? Add(name)
             : throw new SqlException(SqlState.DuplicateAlias, $"table name \"{name}\" specified more than once");
 
-        // In a rule or a trigger's function, the names keep their meaning.
-        ScopeTable? AddIfFree(string name) => scope.FindOwner([name]) is not null || (plan.Parameters.Variables is { } variables
-            && (variables.ContainsKey(name) || variables.Block?.Find([name], isRequired: false) is not null)) ? null : Add(name);
+        // In a rule or a trigger's function, the names keep their meaning. A variable without the field x cannot be meant by old.x.
+        ScopeTable? AddIfFree(string name) => scope.FindOwner([name]) is not null
+            || (IsVariable([name]) && versions.Fields.All(each => each[0] != name || IsVariable(each))) ? null : Add(name);
+
+        bool IsVariable(string[] name) => plan.Parameters.Variables is { } variables
+            && (variables.TryGetValue(name[0], out int number) ? name.Length == 1 || plan.Parameters.Types[number - 1].IsRow
+                : variables.Block?.Find(name, isRequired: false) is not null);
 
         ScopeTable Add(string name)
         {

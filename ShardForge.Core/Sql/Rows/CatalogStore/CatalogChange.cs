@@ -92,8 +92,8 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>The expressions and queries of the written objects, in which each function of a user has its schema.</summary>
     public List<string> Texts { get; } = [];
 
-    /// <summary>The bodies of the written routines.</summary>
-    public List<string> Bodies { get; } = [];
+    /// <summary>The written routines.</summary>
+    public List<Routine> Routines { get; } = [];
 
     /// <summary>The oids of the types and routines that were changed, or on which new or changed definitions depend.</summary>
     public HashSet<uint> UsedObjects { get; } = [];
@@ -386,7 +386,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         }
 
         if (defined is Routine written)
-            Bodies.AddRange(written.Parameters.Select(static parameter => parameter.Default).Append(written.Body).OfType<string>());
+            Routines.Add(written);
 
         if (defined.Id >= catalog.NextId)
             AssignOwner(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);

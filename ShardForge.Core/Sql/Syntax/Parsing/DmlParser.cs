@@ -135,13 +135,18 @@ internal sealed class DmlParser(Grammar grammar)
         if (names.FirstOrDefault(static same => same.Count() > 1) is { } twice)
             throw new SqlException(SqlState.SyntaxError, $"{(twice.Key ? "OLD" : "NEW")} cannot be specified multiple times");
         List<SelectItem> items = _grammar.Queries.ParseItems();
-        foreach (Token token in _tokens.TakenSince(start))
+        List<string[]>? fields = null;
+        for (ReadOnlySpan<Token> rest = _tokens.TakenSince(start); !rest.IsEmpty; rest = rest[1..])
         {
-            if (token.Text is "old" or "new")
-                return new ReturningVersions(items, names[true].FirstOrDefault(), names[false].FirstOrDefault());
+            if (rest[0].Text is not ("old" or "new"))
+                continue;
+            fields ??= [];
+            if (rest is [var row, var dot, var column, ..] && dot.Is(".") && !column.Is("*"))
+                fields.Add([row.Text, column.Text]);
         }
 
-        return items;
+        return fields is null ? items
+            : new ReturningVersions(items, names[true].FirstOrDefault(), names[false].FirstOrDefault()) { Fields = fields };
     }
 
     private (bool IsOld, string Name) ParseVersionName()

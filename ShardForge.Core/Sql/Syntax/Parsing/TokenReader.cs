@@ -152,7 +152,8 @@ internal sealed class TokenReader
     }
 
     /// <summary>Creates PostgreSQL's "syntax error at or near" error for the current token.</summary>
-    public SqlException Unexpected() => Unexpected(Current);
+    public SqlException Unexpected() =>
+        MissingSyntax.Find(_tokens, _index) is { } feature ? SqlException.NotSupported(feature, Position) : Unexpected(Current);
 
     public SqlException Unexpected(Token token) => token.Kind == TokenKind.End
         ? new SqlException(SqlState.SyntaxError, "syntax error at end of input", token.Position)

@@ -81,6 +81,9 @@ internal sealed class ReturningVersions(IList<SelectItem> items, string? oldName
     public string? OldName => oldName;
 
     public string? NewName => newName;
+
+    /// <summary>The names of the form <c>old.x</c> and <c>new.x</c> in the list.</summary>
+    public IReadOnlyList<string[]> Fields { get; init; } = [];
 }
 
 /// <summary>A WHEN clause of MERGE. The first clause that applies to a row is executed.</summary>

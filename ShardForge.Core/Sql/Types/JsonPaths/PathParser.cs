@@ -298,6 +298,12 @@ internal sealed class PathParser
         _at++;
         if (key.Kind == PathTokenKind.String || !Next.Is("("))
             return new MemberStep(source, key.Text);
+        if (key.Text is "bigint" or "boolean" or "date" or "decimal" or "integer" or "number" or "string" or "time" or "time_tz"
+            or "timestamp" or "timestamp_tz")
+        {
+            throw SqlException.NotSupported($"The jsonpath method {key.Text}()");
+        }
+
         if (key.Text is not ("type" or "size" or "double" or "ceiling" or "floor" or "abs" or "keyvalue" or "datetime"))
             throw Unexpected();
         _at++;

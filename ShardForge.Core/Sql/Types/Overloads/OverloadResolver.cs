@@ -79,6 +79,8 @@ internal static class OverloadResolver
 
     private static SqlException Missing(string kind, string call, bool isAmbiguous, int position)
     {
+        if (MissingFeatures.IsOverload(call))
+            return SqlException.NotSupported($"Function {call}", position);
         string state = isAmbiguous ? SqlState.AmbiguousFunction : SqlState.UndefinedFunction;
         string message = (kind, isAmbiguous) switch
         {

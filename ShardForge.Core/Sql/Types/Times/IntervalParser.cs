@@ -303,7 +303,9 @@ internal ref struct IntervalParser
             ? Math.Abs(value) <= CountMax ? value : throw FieldOutOfRange()
             : throw Invalid();
 
-    private readonly SqlException Invalid() => new(SqlState.InvalidDateTimeFormat, $"invalid input syntax for type interval: \"{_text}\"");
+    private readonly SqlException Invalid() => _text.Trim().TrimStart('-', '+').Equals("infinity", StringComparison.OrdinalIgnoreCase)
+        ? SqlException.NotSupported("An infinite interval")
+        : new(SqlState.InvalidDateTimeFormat, $"invalid input syntax for type interval: \"{_text}\"");
 
     private readonly SqlException FieldOutOfRange() => new(SqlState.IntervalOverflow, $"interval field value out of range: \"{_text}\"");
 }
