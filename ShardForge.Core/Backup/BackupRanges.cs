@@ -1,3 +1,5 @@
+using ShardForge.Mvcc;
+
 namespace ShardForge.Backup;
 
 /// <summary>Maps the key range of a backup to the internal key ranges that it covers.</summary>
@@ -12,8 +14,7 @@ internal static class BackupRanges
     }
 
     /// <summary>Whether a key is part of a transaction's journal (R175). Only slots read those, and no backup has slots.</summary>
-    public static bool IsJournal(ReadOnlySpan<byte> key) =>
-        NamespaceKey.NamespaceOf(key) == KeyNamespace.Tables && key[NamespaceKey.HeadBytes..] is [0x81, 50, 0x81, 3, ..];
+    public static bool IsJournal(ReadOnlySpan<byte> key) => JournalKey.IsUserKey(key);
 
     /// <summary>Whether a backup of the wide range contains everything that a backup of the narrow one does.</summary>
     public static bool Covers(KeyRange wide, KeyRange narrow) => wide == KeyRange.All

@@ -79,6 +79,9 @@ internal interface IRaftGroup : IAsyncDisposable
     /// <summary>Whether another member lacks entries that this replica no longer has. False if this replica is not its leader.</summary>
     bool NeedsSnapshot(ReplicaId member) => false;
 
+    /// <summary>The size of the snapshot that this replica needs and has no room for, or 0.</summary>
+    long RefusedSnapshotBytes => 0;
+
     /// <summary>How long the next proposal should wait, so that a follower that has returned can catch up (R243). Normally zero.</summary>
     TimeSpan ProposalDelay => TimeSpan.Zero;
 

@@ -111,6 +111,8 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     public bool HasRoom => Options.HasRoom() && Leader.MajorityHasRoom;
 
+    public long RefusedSnapshotBytes => SnapshotsIn.RefusedBytes;
+
     public TimeSpan ProposalDelay => Brake.Delay;
 
     internal RaftNode Node { get; }

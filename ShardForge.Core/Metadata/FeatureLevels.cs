@@ -89,6 +89,9 @@ internal static class FeatureLevels
     /// <summary>Splits for the number of nodes, moves of replicas for the load, and shards that are stored as released (R127).</summary>
     public const int PlacementByLoad = Release07;
 
+    /// <summary>History limits that a full disk lets pass unpublished writes (R89) and recent deletes (R34).</summary>
+    public const int FullDiskHistory = Release07;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release07;
 

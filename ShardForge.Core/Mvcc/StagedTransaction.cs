@@ -88,6 +88,20 @@ internal sealed record StagedTransaction
         Ranges = [.. Ranges.Skip(FirstEndingAfter(key)).Select(range => range.Contains(key) ? KeyRange.Between(key, range.End) : range)],
     };
 
+    /// <summary>Returns the next round's record, without the keys of a range that has an end. It has ended if no key is left.</summary>
+    public StagedTransaction Without(KeyRange erased)
+    {
+        List<KeyRange> left = [];
+        foreach (KeyRange range in Ranges)
+        {
+            if (range.Start.Span.SequenceCompareTo(erased.Start.Span) < 0)
+                left.Add(range.End.Span.SequenceCompareTo(erased.Start.Span) <= 0 ? range : KeyRange.Between(range.Start, erased.Start));
+            if (range.End.Span.SequenceCompareTo(erased.End.Span) > 0)
+                left.Add(range.Start.Span.SequenceCompareTo(erased.End.Span) >= 0 ? range : KeyRange.Between(erased.End, range.End));
+        }
+        return this with { Round = Round + 1, Ranges = left, Phase = left.Count == 0 ? StagedPhase.Ended : Phase };
+    }
+
     /// <summary>Describes one of the staged writes as a prewrite lock, for the code that waits for locks or reads through them.</summary>
     public LockRecord ToLock(StagedWrite write) => new()
     {

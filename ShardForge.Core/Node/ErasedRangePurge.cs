@@ -1,16 +1,19 @@
 using System.Runtime.ExceptionServices;
 using ShardForge.Replication;
+using ShardForge.Storage.Lsm;
 
 namespace ShardForge.Node;
 
 /// <summary>Gives the space of dropped tables back to the file system, once their shards have erased them.</summary>
+/// <remarks>On a tight disk, it also has memtables flushed while they still fit, and wakes the compactions that wait for room.</remarks>
 internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, LogRelease release)
 {
     public const string TaskName = "dropped table purge";
 
-    private static readonly TimeSpan s_round = TimeSpan.FromSeconds(1);
+    // A disk is tight if it has less than this many margins free, which is 512 MiB.
+    private const int TightMargins = 32;
 
-    private bool NeedsSpace => !core.Directory.HasRoom || core.Disks.Present.Any(static disk => !disk.HasRoom);
+    private static readonly TimeSpan s_round = TimeSpan.FromSeconds(1);
 
     /// <summary>Runs a round every second of real time, until the node stops.</summary>
     public Task RunAsync() => core.Tasks.RepeatAsync(TaskName, s_round, RunRoundAsync, core.Stopping);
@@ -23,7 +26,19 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
         {
             try
             {
-                hasPurged |= await replica.PurgeErasedAsync(NeedsSpace, core.Stopping).ConfigureAwait(false);
+                (replica.Engine as LsmEngine)?.ReviewRoom();
+                bool isTight = core.Disks.NeedsSpace;
+                if ((core.Disks.Find(replica.Replica) ?? core.Disks.Home).Reserve is { Space: { } space, MarginBytes: var margin })
+                {
+                    isTight |= space.FreeBytes < TightMargins * margin;
+
+                    // The log keeps what a memtable has, so one that no longer fits on the disk holds on to twice its size.
+                    long share = (core.Disks.NeedsSpace ? 0 : space.FreeBytes - margin) / 4;
+                    if (isTight && replica.EngineStatistics?.MemtableBytes > Math.Max(margin / 8, share))
+                        release.Want(replica.Replica);
+                }
+
+                hasPurged |= await replica.PurgeErasedAsync(isTight, core.Stopping).ConfigureAwait(false);
             }
             catch (Exception error) when (error is ObjectDisposedException or OperationCanceledException)
             {
@@ -37,7 +52,7 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
         }
 
         // The node log may hold the dropped rows too. All replicas share its files, so all of them have to let go.
-        if (hasPurged && NeedsSpace)
+        if (hasPurged && core.Disks.NeedsSpace)
             release.WantAll();
         if (failure is not null)
             ExceptionDispatchInfo.Throw(failure);

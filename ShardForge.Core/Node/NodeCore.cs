@@ -226,6 +226,8 @@ internal sealed class NodeCore
         Resources = new StorageResources(Config.StorageResources)
         {
             DiskIsFull = Disks.ReportFull,
+            DiskMarginBytes = Directory.Reserve?.MarginBytes ?? 0,
+            NeedsSpace = () => Disks.NeedsSpace,
             JobEnded = OnStorageJobEnded,
             Cpus = LongWork.OfProcess,
             SpareBytesMax = Memory.SpareBufferBytes,

@@ -330,7 +330,7 @@ internal sealed class NodeRuntime
         DiskWatch watch = new(_core, _replicas, _faults, _signal);
         ReplicaComparison comparison = new(_core, _replicas, reads);
         Repair = new NodeRepair(_core, _replicas, _faults, _signal, watch, reads,
-            new ReplicaMover(_core, _replicas, _faults, _folders, copier, Router), comparison,
+            new ReplicaMover(_core, _replicas, _faults, _folders, copier, Router, Monitor.Evacuation.MayLead), comparison,
             new Scrubber(_core, _replicas, watch, comparison));
         Monitor.Own.Add(Repair.FindProblems);
         _repaired = new RepairedDirectory(_core, _replicas, _readiness, comparison, Sql);
@@ -487,6 +487,7 @@ internal sealed class NodeRuntime
             _core.Loggers.CreateLogger("ShardForge.Transactions"))
         {
             Lease = Sql.Catalogs.Version.Lease,
+            PassesDeletes = () => Monitor.IsAnyDiskFull && _core.Metadata.State.FeatureLevel >= FeatureLevels.FullDiskHistory,
             MaySleep = () => _core.Metadata is { State: { HasSeveralNodes: false } state, ClientNodes.Nodes.Count: 0 }
                 && !state.Holds.Any(static hold => hold.Kind == HoldKind.History) && _snapshots.Oldest() is null && !Monitor.IsAnyDiskFull
                 && PurgeOrder.Of(state) is not { IsRunning: true },

@@ -1,5 +1,6 @@
 using ShardForge.Metadata;
 using ShardForge.Metadata.Formats;
+using ShardForge.Node.Disks;
 using ShardForge.Replication;
 using ShardForge.Replication.Splits;
 
@@ -40,6 +41,7 @@ internal sealed class ReplicaSettings(NodeCore core, HostingSignal signal)
             LoggerFactory = core.Loggers,
             Instruments = core.Instruments,
             Horizon = settings.Horizon,
+            Disk = new ReplicaDisk(core, core.Disks.Find(replica) ?? core.Disks.Home),
             DiskIsFull = (core.Disks.Find(replica) ?? core.Disks.Home).ReportFull,
             Stopped = signal.Wake,
             Damaged = error => OnDamaged(descriptor.Shard, error),

@@ -111,7 +111,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         WriteConflicts conflicts = new(_core, _locks, hints);
         CommitSteps steps = new(_core, _locks, _ended, conflicts);
         WriteEvaluation evaluation = new(_core, _locks, _ended, conflicts, steps, _validator);
-        _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, stall, _keyLeases, TableLeases);
+        WriteRoom room = new(_core, stall, _locks.Staged);
+        _writes = new ShardWrites(_core, _locks, evaluation, _lockEnds, _proposals, room, _keyLeases, TableLeases);
         Joint = new OnePhaseParticipant(_core, _writes, evaluation, conflicts, _proposals);
         _pessimisticLocks = new PessimisticLocks(_core, _pointReads);
         _rowLocks = new RowLockService(_core, _pointReads, new StagedRowLocks(_core, _locks.Staged));
@@ -125,7 +126,7 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _lockDrain = new LockDrain(_core);
         _lockWaits = new LockWaits(_core, _locks, hints, _lockEnds, _pessimisticLocks, ExecuteOnceAsync);
         _history = new HistoryLimitRaise(_core, _locks, _proposals);
-        _questions = new TransactionRequestHandler(_core, _locks, hints, _closedReads, _history);
+        _questions = new TransactionRequestHandler(_core, _locks, hints, _closedReads, _history, room);
 
         _splits = new ReplicaSplits(this, _core, _proposals, _changes, stall);
         _expired = new ExpiredDeletes(_core, expired, ExecuteAsync);
@@ -134,8 +135,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _snapshots = new ReplicaSnapshots(_core, _locks, _ended, _changes, _vacant, _expired, _splitRemains, _splits, _proposals);
         _versions = new VersionCollector(_core, _vacant.Versions);
         _operations = new OperationSweep(_core, _proposals, _ended);
-        _erasure = new RangeErasure(_core, _proposals);
-        Garbage = new GarbageCompaction(_core, _vacant.Versions);
+        _erasure = new RangeErasure(_core, _proposals, _locks.Staged, ExecuteAsync);
+        Garbage = new GarbageCompaction(_core, _vacant.Versions, _splitRemains);
         _splitPoint = new SplitPointSearch(_core, Garbage);
     }
 

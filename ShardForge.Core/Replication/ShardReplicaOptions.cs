@@ -136,6 +136,9 @@ internal sealed record ShardReplicaOptions
     /// <summary>The size at which no more commands are added to an entry. A single command may be larger.</summary>
     public int EntryBytesTarget { get; init; } = 1024 * 1024;
 
+    /// <summary>The space on the node's disks, or null if nothing is known about it.</summary>
+    public IReplicaDisk? Disk { get; init; }
+
     /// <summary>Called each time the apply loop meets a full disk.</summary>
     public Action? DiskIsFull { get; init; }
 

@@ -40,6 +40,12 @@ public sealed class StorageResources : IDisposable
     /// <summary>Called, on any thread, whenever an engine's background job finds the disk full.</summary>
     internal Action? DiskIsFull { get; init; }
 
+    /// <summary>The free space below which the node refuses puts, or 0 if background jobs may fill the disk.</summary>
+    internal long DiskMarginBytes { get; init; }
+
+    /// <summary>Tells, on any thread, whether the node refuses puts for lack of space.</summary>
+    internal Func<bool> NeedsSpace { get; init; } = static () => false;
+
     /// <summary>Called, on any thread, after each flush or compaction, with its error or null.</summary>
     internal Action<Exception?>? JobEnded { get; init; }
 
@@ -73,7 +79,14 @@ public sealed class StorageResources : IDisposable
             lock (_gate)
             {
                 ObjectDisposedException.ThrowIf(_disposed, this);
-                return _lsm ??= new LsmShared(Options, SpareBytesMax, Cpus) { DiskIsFull = DiskIsFull, JobEnded = JobEnded, Cold = Cold };
+                return _lsm ??= new LsmShared(Options, SpareBytesMax, Cpus)
+                {
+                    DiskIsFull = DiskIsFull,
+                    DiskMarginBytes = DiskMarginBytes,
+                    NeedsSpace = NeedsSpace,
+                    JobEnded = JobEnded,
+                    Cold = Cold,
+                };
             }
         }
     }

@@ -24,7 +24,7 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
     ILogger logger)
 {
     private static readonly TimeSpan s_round = TimeSpan.FromMilliseconds(500), s_lockAge = TimeSpan.FromSeconds(3),
-        s_sweepPause = TimeSpan.FromSeconds(10);
+        s_sweepPause = TimeSpan.FromSeconds(10), s_fullDiskPause = TimeSpan.FromSeconds(3);
     private const int ResolvingMax = 256, CollectEntriesMax = 20_000, CollectStepsMax = 16;
     private const ulong RefreshMillisecondsMin = 1_000;
 
@@ -35,14 +35,18 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
     /// <summary>Whether this is a single node whose history nobody holds, so that it may sleep while nothing is written (R181).</summary>
     public Func<bool> MaySleep { get; init; } = static () => false;
 
+    /// <summary>Whether some disk is full, and all shards can tell what was deleted meanwhile (R34).</summary>
+    public Func<bool> PassesDeletes { get; init; } = static () => false;
+
     /// <summary>The catalog lease, which is renewed with the heartbeats.</summary>
     public KeyLease? Lease { get; init; }
 
-    // The history limit is raised about four times per window, so that a short window is honoured to within a quarter.
+    // The history limit is raised about four times per window, so that a short window is honoured to within a quarter. Writers may be
+    // waiting for it while a disk is full.
     private TimeSpan RaisePause()
     {
-        TimeSpan pause = historyWindow() / 4;
-        return pause > s_sweepPause ? s_sweepPause : pause < s_round ? s_round : pause;
+        TimeSpan pause = historyWindow() / 4, longest = context.IsAnyDiskFull() ? s_fullDiskPause : s_sweepPause;
+        return pause > longest ? longest : pause < s_round ? s_round : pause;
     }
 
     public Task RunAsync(CancellationToken cancellationToken) => Task.WhenAll(
@@ -194,8 +198,10 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
         foreach ((ISnapshotOwner owner, _) in context.Snapshots.FindOwners(new(now.Value - Math.Min(refreshAge, now.Value))))
             owner.Refresh(now);
         Timestamp oldest = oldestOpenSnapshot();
-        if (!oldest.IsZero && now.Value > back)
-            await HistoryLimits.RaiseAsync(context, now, Timestamp.Earlier(oldest, new(now.Value - back)), deadline).ConfigureAwait(false);
+        if (oldest.IsZero || now.Value <= back)
+            return;
+        await Task.WhenAll(HistoryLimits.RaiseAsync(context, now, Timestamp.Earlier(oldest, new(now.Value - back)), deadline),
+            PassesDeletes() ? HistoryLimits.PassDeletesAsync(context, now, deadline) : Task.CompletedTask).ConfigureAwait(false);
     }
 
     [LoggerMessage(EventId = 8001, Level = LogLevel.Warning, Message = "Background transaction maintenance failed and will be retried")]

@@ -16,6 +16,7 @@ namespace ShardForge.Backup;
 public sealed class FolderObjectStore(string directory) : IObjectStore
 {
     private const int BufferBytes = 256 * 1024, FlushBytes = 8 * 1024 * 1024, NameCharactersMax = 512;
+    private const long FreeBytesMin = 48 * 1024 * 1024;
     private const string Incoming = ".incoming", ClaimPrefix = "claim-";
     private static readonly TimeSpan s_leftOverAge = TimeSpan.FromDays(1);
 
@@ -119,6 +120,13 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         return Task.CompletedTask;
     }
 
+    // The folder may be on the disk of a node, whose writers would be refused. Small objects, such as a manifest, are always written.
+    private static void RequireRoom(IFileSystem files, string folder)
+    {
+        if (files.GetFreeBytes(folder) is < FreeBytesMin and var free)
+            throw DiskErrors.DiskFull(folder, FreeBytesMin, free);
+    }
+
     // Syncs in small steps, because one large fsync would stall every fsync of a database on the same disk.
     private static async Task WriteAsync(
         IFileSystem files, string path, Stream content, StorageThreads threads, CancellationToken cancellationToken)
@@ -130,6 +138,8 @@ public sealed class FolderObjectStore(string directory) : IObjectStore
         {
             int bytes = await content.ReadAtLeastAsync(
                 buffer, buffer.Length, throwOnEndOfStream: false, cancellationToken).ConfigureAwait(false);
+            if (offset == flushed && bytes == buffer.Length && files is PhysicalFileSystem)
+                RequireRoom(files, Path.GetDirectoryName(path)!);
             file.Write(buffer.AsSpan(0, bytes), offset);
             offset += bytes;
             if (bytes < buffer.Length)

@@ -44,7 +44,7 @@ internal sealed class LeaderHeartbeats(RaftGroup group)
         LogIndex last = _log.LastIndex, commit = group.Log.Committed, overdue = _lastAtBeat < last ? _lastAtBeat : last;
         _lastAtBeat = last;
         bool isSilent = !IsLogMoving(Stopwatch.GetTimestamp(), isLogGrowing), needsRound = commit < overdue
-            || !leadership.HasLease(now, Ticks.Of(group.Node.ElectionTimeoutMin / 2)) || !leadership.MajorityHasRoom;
+            || !leadership.HasLease(now, Ticks.Of(group.Node.ElectionTimeoutMin / 2)) || !group.Leader.MajorityHasRoom;
         foreach (RaftPeer peer in group.Members.View.Remote)
         {
             Follower follower = leadership.Of(peer.Ordinal);

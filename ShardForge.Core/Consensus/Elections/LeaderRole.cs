@@ -1,3 +1,4 @@
+using ShardForge.Consensus.Entries;
 using ShardForge.Consensus.Members;
 
 namespace ShardForge.Consensus.Elections;
@@ -30,7 +31,7 @@ internal sealed class LeaderRole(RaftGroup group)
     public RaftLeadership? Current => Latest is { IsOver: false } leadership ? leadership : null;
 
     /// <summary>Whether a majority of the members has disk space (R34). Always true on a replica that is not the leader.</summary>
-    public bool MajorityHasRoom => Current is not { } leadership || leadership.MajorityHasRoom;
+    public bool MajorityHasRoom => Current is not { } leadership || (leadership.MajorityHasRoom && !NeedsFullFollower(leadership));
 
     /// <summary>Whether a read barrier is waiting for a round that starts after its call.</summary>
     public bool IsConfirming => Volatile.Read(ref _confirmations) != 0;
@@ -42,6 +43,28 @@ internal sealed class LeaderRole(RaftGroup group)
 
     /// <summary>The highest index that all members are known to have, or 0 if this replica is not the leader.</summary>
     public LogIndex HeldByAll() => Current is { } leadership ? leadership.MatchedByAll(group.Log.Stored.LastIndex) : default;
+
+    /// <summary>Whether so many members are absent that every commit needs a follower without room.</summary>
+    /// <remarks>Puts would use up its reserve. Nothing could commit then, not even the timestamps that reads and logins need.</remarks>
+    private bool NeedsFullFollower(RaftLeadership leadership)
+    {
+        long fullAnswered = leadership.LastAnswerWithoutRoom;
+        if (fullAnswered == 0)
+            return false;
+        long silentBefore = fullAnswered - Ticks.Of(group.Node.ElectionTimeoutMax);
+        int remote = 0, able = 0, full = 0;
+        foreach (RaftPeer peer in group.Members.View.Remote)
+        {
+            Follower follower = leadership.Of(peer.Ordinal);
+            bool isPresent = !group.Link.IsDown(peer.Member.NodeId) && follower.State != FollowerState.CatchingUp
+                && (follower.AnsweredSend == 0 || follower.AnsweredSend > silentBefore);
+            remote++;
+            able += isPresent && !follower.HasNoRoom ? 1 : 0;
+            full += isPresent && follower.HasNoRoom ? 1 : 0;
+        }
+
+        return full > 0 && able < (remote + 1) / 2;
+    }
 
     /// <summary>Records the index of the no-op entry that starts this replica's term as leader.</summary>
     public void SetBarrier(Term term, LogIndex index)

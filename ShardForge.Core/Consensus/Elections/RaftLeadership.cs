@@ -89,6 +89,18 @@ internal sealed class RaftLeadership(Term term, LogIndex barrier, int remoteCoun
         }
     }
 
+    /// <summary>The highest <see cref="Follower.AnsweredSend"/> of the followers without disk space, or 0 if there is none.</summary>
+    public long LastAnswerWithoutRoom
+    {
+        get
+        {
+            long last = 0;
+            foreach (Follower voter in Voters)
+                last = voter.HasNoRoom ? Math.Max(last, voter.AnsweredSend) : last;
+            return last;
+        }
+    }
+
     /// <summary>The highest index that all members are known to have.</summary>
     public LogIndex MatchedByAll(LogIndex own)
     {

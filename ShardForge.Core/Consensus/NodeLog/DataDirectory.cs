@@ -100,7 +100,7 @@ internal sealed class DataDirectory : IAsyncDisposable
             options ??= new();
             DiskReserve? reserve = options.DiskReserveBytes > 0 ? new(files, path, options.DiskReserveBytes, nodeId, options.Logger) : null;
             logPlace ??= new(System.IO.Path.Combine(path, "log"), () => reserve is null or { HasRoom: true }, () => reserve?.ReportFull());
-            options = options with { NodeName = nodeId, DiskIsFull = logPlace.ReportFull };
+            options = options with { NodeName = nodeId, DiskIsFull = logPlace.ReportFull, HasRoom = logPlace.HasRoom };
             NodeLog log = NodeLog.Open(
                 files, logPlace.Directory, options with { MustExist = found is not null, MustBeFresh = found is null });
             DataDirectory directory = new(files, path, held, identity, log, options with { MustExist = true }, reserve, logPlace);

@@ -37,7 +37,7 @@ internal sealed class DiskReserve : IAsyncDisposable
     private readonly ILogger _logger;
     private readonly Thread _thread;
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private long _heldBytes;                                                // used by the reserve's thread only
+    private long _heldBytes;                                                // written by the reserve's thread only
     private bool _isReported, _isStopped;
     private volatile bool _hasRoom = true;
     private volatile VolumeSpace? _space;
@@ -63,6 +63,9 @@ internal sealed class DiskReserve : IAsyncDisposable
 
     /// <summary>Whether writes that use more disk space are admitted.</summary>
     public bool HasRoom => _hasRoom;
+
+    /// <summary>Whether less than half of the margin was free at the last measurement, counting the reserve itself.</summary>
+    public bool IsNearlyOut => !_hasRoom && _space?.FreeBytes + Volatile.Read(ref _heldBytes) < _marginBytes / 2;
 
     /// <summary>The space that must stay free in addition to the reserve.</summary>
     public long MarginBytes => _marginBytes;

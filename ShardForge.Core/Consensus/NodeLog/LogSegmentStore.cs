@@ -75,8 +75,7 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
             if (Faults.IsTransient(error))
             {
                 files.Delete(source);
-                while (_free.Count > 0)
-                    DropFree(0);
+                DropAllFree();
             }
 
             throw;
@@ -114,6 +113,13 @@ internal sealed class LogSegmentStore(IFileSystem files, string directory)
             return true;
         using IFile file = files.Open(path, FileOpenMode.Read);
         return (file as SealedFile)?.DataKey == sealing.Keys.Newest;
+    }
+
+    /// <summary>Deletes the files that are kept for recycling.</summary>
+    public void DropAllFree()
+    {
+        while (_free.Count > 0)
+            DropFree(0);
     }
 
     private void DropFree(int at)

@@ -175,6 +175,8 @@ internal sealed class LogSegmentSupply : IDisposable
                 _store.Free(segment);
                 lock (_gate)
                     _freed.Dequeue();
+                if (!_options.HasRoom())
+                    _store.DropAllFree();
             }
             catch (Exception error) when (Faults.IsTransient(error))
             {
@@ -203,6 +205,8 @@ internal sealed class LogSegmentSupply : IDisposable
 
         try
         {
+            if (wanted.Bytes < _options.SegmentBytes && !_options.HasRoom())
+                _store.DropAllFree();
             LogSegment segment = _store.Create(wanted);
             bool wasFull;
             lock (_gate)

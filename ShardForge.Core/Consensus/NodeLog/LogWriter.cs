@@ -421,8 +421,13 @@ internal sealed partial class LogWriter
     }
 
     private LogSegmentHeader NextHeader() => new(_current.LogId, _current.Number + 1,
-        Math.Clamp(2 * _current.Bytes, _options.FirstSegmentBytes, _options.SegmentBytes), _current.StartPosition
+        Math.Clamp(2 * _current.Bytes, _options.FirstSegmentBytes, SegmentBytesMax), _current.StartPosition
             + _current.Bytes, _options.BatchBytesMax);
+
+    // Two whole segments would take all of a released reserve, and leave nothing for the flushes that free them. A third of one still holds
+    // the largest atomic group.
+    private int SegmentBytesMax =>
+        _options.HasRoom() ? _options.SegmentBytes : Math.Max(_options.FirstSegmentBytes, _options.SegmentBytes / 3);
 
     public long ReserveOf(LogSegment segment) => Math.Min(_options.ReserveBytes, segment.Bytes / 4);
 

@@ -88,6 +88,9 @@ internal sealed class NodeLog : IAsyncDisposable
     /// </summary>
     public bool HasRoom => _writer.RoomBytes > 2 * _writer.CommandReserveBytes;   // turns false before appends are refused
 
+    /// <summary>Whether the application's deletes leave some of the room for commands to drops and timestamps (R34).</summary>
+    public bool HasRoomForDeletes => _writer.RoomBytes > _writer.CommandReserveBytes / 4 * 5;
+
     /// <inheritdoc cref="IReplicaLog.HasRoomForElections"/>
     public bool HasRoomForElections => _writer.RoomBytes > _writer.CommandReserveBytes / 2;
 

@@ -89,6 +89,9 @@ internal sealed record NodeLogOptions
     /// <summary>Called on any thread whenever a write or the creation of a segment finds the disk full.</summary>
     public Action? DiskIsFull { get; init; }
 
+    /// <summary>Whether the disk admits puts. Without room, the log makes small segments, and keeps no files for recycling.</summary>
+    public Func<bool> HasRoom { get; init; } = static () => true;
+
     public ILogger Logger { get; init; } = NullLogger.Instance;
 
     public NodeInstruments Instruments { get; init; } = NodeInstruments.None;

@@ -22,6 +22,10 @@ internal sealed class SnapshotReceiver(RaftGroup group)
     private IncomingSnapshot? _incoming;            // changed only by the snapshot thread
     private long _lastGeneration;                   // the highest generation begun; owned by the snapshot thread
     private long _incomingHeardAt;
+    private volatile Refusal? _refused;
+
+    /// <inheritdoc cref="IRaftGroup.RefusedSnapshotBytes"/>
+    public long RefusedBytes => _refused is { } refused && refused.Index > group.Log.Committed ? refused.Bytes : 0;
 
     public async ValueTask<PeerBuffer> OnBeginAsync(RaftHeader header, ReadOnlyMemory<byte> body, CancellationToken cancellationToken)
     {
@@ -43,11 +47,13 @@ internal sealed class SnapshotReceiver(RaftGroup group)
             {
                 if (transfer != SnapshotSender.InquiryTransfer)
                     RaftLogMessages.NoRoomForSnapshot(group.Options.Logger, group.Shard, group.LocalReplica, bytes);
+                _refused = new(bytes, index);
                 return false;
             }
 
             if (transfer == SnapshotSender.InquiryTransfer)
                 return true;
+            _refused = null;
             Volatile.Write(ref _incomingHeardAt, Stopwatch.GetTimestamp());
             _lastGeneration = Math.Max(_lastGeneration, _log.Generation) + 1;
             _incoming = new IncomingSnapshot(
@@ -309,4 +315,7 @@ internal sealed class SnapshotReceiver(RaftGroup group)
     }
 
     public Task CloseAsync() => _incoming is null ? Task.CompletedTask : group.Node.SnapshotFiles.RunAsync(DiscardIncoming);
+
+    /// <summary>The size of a snapshot that did not fit on the disk, and an index that it includes.</summary>
+    private sealed record Refusal(long Bytes, LogIndex Index);
 }

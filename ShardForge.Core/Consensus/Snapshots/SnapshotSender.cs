@@ -128,7 +128,9 @@ internal sealed class SnapshotSender(RaftGroup group)
         RaftMessage.Write(message, InquiryTransfer);
         RaftMessage.Write(message, first.Value);
         RaftMessage.Write(message, 0L);
-        RaftMessage.Write(message, Volatile.Read(ref _copyBytes));
+
+        // The shard may have shrunk since a snapshot was refused.
+        RaftMessage.Write(message, Math.Min(Volatile.Read(ref _copyBytes), group.OpenedAs.SnapshotBytes?.Invoke() ?? long.MaxValue));
         using PeerBuffer reply =
             await peer.RequestAsync(message, bulk: true, group.Node.ElectionTimeoutMax, cancellationToken).ConfigureAwait(false);
         switch ((SnapshotResult)peer.Read(reply, RaftMessageKind.SnapshotBegin, bodyBytes: 1).Body.Span[0])

@@ -29,6 +29,9 @@ internal sealed class NodeDisks(NodeCore core, DiskPlan plan, long reserveBytes)
 
     public Disk LogDisk => plan.LogDisk;
 
+    /// <summary>Whether any disk refuses puts for lack of space (R34).</summary>
+    public bool NeedsSpace => !core.Directory.HasRoom || Present.Any(static disk => !disk.HasRoom);
+
     /// <summary>Starts the reserves, once the data directory is open.</summary>
     public void Start()
     {

@@ -2,6 +2,7 @@ using ShardForge.Common;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Node.Disks;
 using ShardForge.Replication;
+using ShardForge.Storage.Lsm;
 
 namespace ShardForge.Node.Monitoring;
 
@@ -68,6 +69,32 @@ internal sealed class DiskHealth(NodeCore core, OpenReplicas replicas, ReplicaFa
                     $"Free space on {volume}, enlarge the volume, or add a node.");
             }
         }
+
+        if (FindWaiting(replica => replicas.FindGroup(replica.Shard)?.RefusedSnapshotBytes ?? 0) is var (behind, snapshot))
+        {
+            yield return HealthProblem.Degraded(HealthProblemKinds.DiskLow, node,
+                $"{ProblemText.Replicas(behind, node, "has", "have")} no room to catch up: a snapshot needs {snapshot} of free space.",
+                "Free space on that node's volume, or enlarge it. The node deletes an outdated replica by itself if that makes enough room "
+                + "and the shard's other replicas are up.") with
+            { Shards = behind };
+        }
+
+        if (FindWaiting(static replica => (replica.Engine as LsmEngine)?.RoomNeededBytes ?? 0) is var (waiting, output))
+        {
+            yield return HealthProblem.Degraded(HealthProblemKinds.DiskLow, node,
+                $"{ProblemText.Replicas(waiting, node, "waits", "wait")} for room: a compaction or purge needs up to {output} more.",
+                "Free space on that node's volume, or enlarge it. Until then, garbage stays and reads get slower.") with
+            { Shards = waiting };
+        }
+    }
+
+    /// <summary>Returns the shards whose replicas need some space, and the most that one of them needs, or null if there is none.</summary>
+    private (int[] Shards, string Size)? FindWaiting(Func<ShardReplica, long> neededBy)
+    {
+        (int Shard, long Bytes)[] all =
+            [.. replicas.Shards.Select(each => (each.Shard.Value, Bytes: neededBy(each))).Where(static each => each.Bytes > 0).Order()];
+        return all.Length == 0 ? null
+            : (Array.ConvertAll(all, static each => each.Shard), ProblemText.Size(all.Max(static each => each.Bytes)));
     }
 
     private bool IsFullAndUsed(Disk disk) => disk == core.Disks.LogDisk ? disk.IsFull || !core.Directory.HasRoom

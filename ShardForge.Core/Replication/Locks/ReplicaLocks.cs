@@ -178,9 +178,10 @@ internal sealed class ReplicaLocks
     public IEnumerable<HeldLock> All => _byKey.All();
 
     /// <summary>Returns the lowest minimum commit timestamp of any lock, or <see cref="Timestamp.Max"/> if there is no lock.</summary>
-    public Timestamp LowestMinimumCommit()
+    /// <param name="withCommitted">Whether staged writes count that have committed, and only wait to be published.</param>
+    public Timestamp LowestMinimumCommit(bool withCommitted = true)
     {
-        Timestamp lowest = Staged.LowestCommit();
+        Timestamp lowest = Staged.LowestCommit(withCommitted);
         if (!IsEmpty)
         {
             foreach (HeldLock held in _byKey.All())

@@ -13,7 +13,8 @@ namespace ShardForge.Replication.Locks;
 /// Serves <see cref="TransactionRequest"/>s at a leader: status queries, heartbeats, hints, lock releases, history limits and closes.
 /// </summary>
 internal sealed class TransactionRequestHandler(
-    ReplicaCore core, ReplicaLocks locks, CommitHints hints, FollowerReads closedReads, HistoryLimitRaise history) : ReplicaPart(core)
+    ReplicaCore core, ReplicaLocks locks, CommitHints hints, FollowerReads closedReads, HistoryLimitRaise history, WriteRoom room)
+    : ReplicaPart(core)
 {
     public async ValueTask<ShardResponse> AnswerAsync(TransactionRequest request, Epoch epoch, CancellationToken cancellationToken)
     {
@@ -38,6 +39,8 @@ internal sealed class TransactionRequestHandler(
                     : NotLeader();
             }
 
+            if (request.Question == TransactionRequestKind.DeletedOnFullDisk)
+                return new() { Status = ShardStatus.Ok, Epoch = shape.Epoch, Timestamp = room.DeletedBefore(request.Timestamp) };
             if (request.Question == TransactionRequestKind.Close)
                 return await closedReads.CloseAsync(request.Timestamp, cancellationToken).ConfigureAwait(false);
 

@@ -80,7 +80,7 @@ internal static class EntryEncoder
             {
                 sweep.Write(lockBatch);
             }
-            else if (command is LimitCommand { Held.Number: 0 } raise)
+            else if (command is LimitCommand raise && raise.Held == default)
             {
                 limit = Timestamp.Later(limit, raise.Limit);
             }

@@ -439,6 +439,7 @@ internal static class ShardCodec
         TransactionRequest request = new() { Question = question, Transaction = reader.Id(), Timestamp = reader.Timestamp(), Keys = reader.Keys() };
         return request.Keys.Count > 0
             || question is TransactionRequestKind.Limit or TransactionRequestKind.Close or TransactionRequestKind.HeldLimit
+                or TransactionRequestKind.DeletedOnFullDisk
             ? request
             : throw new InvalidDataException($"A transaction request of kind {question} has no key.");
     }

@@ -332,6 +332,12 @@ internal enum TransactionRequestKind : byte
     /// carries the history limit, and so tells whether that was done. Requires the feature level for locks.
     /// </summary>
     Erase = 18,
+
+    /// <summary>
+    /// Asks up to when the application has deleted data while the shard refused puts (R34). The timestamp is the present, and the keys are
+    /// unused. The response carries that time, or zero. Requires feature level 8.
+    /// </summary>
+    DeletedOnFullDisk = 34,
 }
 
 /// <summary>The step of a commit that a write request performs. The numbers are on the wire.</summary>

@@ -73,11 +73,11 @@ internal sealed class StagedTransactions
     public StagedTransaction[] Affecting(KeyRange range, Timestamp readAt) => IsEmpty ? [] : Affecting(_all, range, readAt);
 
     /// <summary>Returns the lowest timestamp at which a staged write may still become a version, or <see cref="Timestamp.Max"/>.</summary>
-    public Timestamp LowestCommit()
+    public Timestamp LowestCommit(bool withCommitted = true)
     {
         Timestamp lowest = Timestamp.Max;
         foreach (StagedTransaction each in _all)
-            lowest = each.Affects(lowest) ? each.Commit : lowest;
+            lowest = each.Affects(lowest) && (withCommitted || each.Phase != StagedPhase.Committed) ? each.Commit : lowest;
         return lowest;
     }
 

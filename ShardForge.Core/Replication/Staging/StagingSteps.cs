@@ -75,12 +75,29 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
         {
             if (write.StagedEnd is { } end)
                 batch.DeleteRange(StagedKey.AllOf(record.Id).Start.Span, end);
+            if (request is { Step: WriteStep.Publish, Writes.Length: 1 } && record.Phase == StagedPhase.Committed)
+                DeleteOutsideRanges(batch, record);
             batch.Put(record.RecordKey(), record.Encode());
             return;
         }
         KeyRange all = StagedKey.AllOf(record.Id);
         batch.DeleteRange(all.Start.Span, all.End.Span);
         batch.Delete(record.RecordKey());
+    }
+
+    // A step without keys follows the erasure of a dropped table. Whatever is outside the record's ranges is published or erased.
+    private static void DeleteOutsideRanges(StorageBatch batch, StagedTransaction record)
+    {
+        KeyRange all = StagedKey.AllOf(record.Id);
+        ReadOnlySpan<byte> from = all.Start.Span;
+        foreach (KeyRange range in record.Ranges)
+        {
+            byte[] to = StagedKey.Before(record.Id, range.Start.Span);
+            if (from.SequenceCompareTo(to) < 0)
+                batch.DeleteRange(from, to);
+            from = StagedKey.Before(record.Id, range.End.Span);
+        }
+        batch.DeleteRange(from, all.End.Span);
     }
 
     private ShardResponse? LookAtWrites(IStorageEngine engine, RegisteredWrite write, StagedTransaction? known, StagedTransaction told)

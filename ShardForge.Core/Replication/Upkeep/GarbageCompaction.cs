@@ -9,14 +9,19 @@ namespace ShardForge.Replication.Upkeep;
 /// <remarks>
 /// The engine compacts in proportion to what is written. But a delete of a gigabyte may write only a few tombstones, and its rows become
 /// garbage only when the history limit passes them. Samples find that garbage without any count that a restart could lose.
+/// <para>A compaction needs room for all that it keeps of many SSTables. Without that room, each SSTable is rewritten by itself, and reads
+/// of the others tell which of its entries are garbage.</para>
 /// One caller at a time.
 /// </remarks>
-internal sealed class GarbageCompaction(ReplicaCore core, AppliedVersions versions) : ReplicaPart(core)
+internal sealed class GarbageCompaction(ReplicaCore core, AppliedVersions versions, SplitCleanup remains) : ReplicaPart(core)
 {
     private const string TaskName = "garbage compaction";
 
     // This is also the share of dead rows at which PostgreSQL vacuums a table.
     private const double GarbageShareMin = 0.2;
+
+    // The halves of a split share their files, so what one of them keeps of a file takes more space until the other lets go too.
+    private const double SharedGarbageShareMin = 0.9;
 
     private const int GarbageBytesMin = 64 * 1024, RewrittenPerFreedMax = 16;
     private const int FirstSampleEntries = 24, SecondSampleEntries = 128, PassesPerWindow = 8;
@@ -34,6 +39,9 @@ internal sealed class GarbageCompaction(ReplicaCore core, AppliedVersions versio
     private readonly GarbageWatch _watch = new(core, versions);
     private Timestamp _passedLimit;
     private long _flushes;
+    private bool _hasFound;
+
+    private bool NeedsSpace => Options.Disk is { NeedsSpace: true };
 
     /// <summary>Whether a sample shows that a full compaction would free next to nothing, as after a load.</summary>
     public async Task<bool> IsNearlyAllLiveAsync(CancellationToken cancellationToken)
@@ -57,30 +65,21 @@ internal sealed class GarbageCompaction(ReplicaCore core, AppliedVersions versio
     public async Task RunAsync(TimeSpan historyWindow, Func<double> random, CancellationToken cancellationToken)
     {
         (Timestamp limit, Timestamp tombstoneLimit) = (Core.Applied.HistoryLimit, Core.Applied.TombstoneLimit);
-        if (limit.Milliseconds - _passedLimit.Milliseconds <= historyWindow.TotalMilliseconds / PassesPerWindow
-            || Core.Engine.GetStatistics() is not { } statistics)
-            return;
-
-        // The last pass did not see what was in the memtables then.
-        if (_flushes != statistics.Flushes)
-            _watch.Repeat();
-        _flushes = statistics.Flushes;
-        if (!_watch.IsDue(statistics.DiskBytes / BytesPerWrite))
+        if (Core.Engine.GetStatistics() is not { } statistics || !IsDue(limit, statistics, historyWindow))
             return;
         _passedLimit = limit;
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken, Core.Stopping);
         try
         {
-            bool hasFound = false;
+            _hasFound = false;
             for (ulong number = ulong.MaxValue; number > 0;)
             {
                 long begun = TimeProvider.System.GetTimestamp();
                 if (Sample(number, random) is not { } table)
                     break;
-                bool compacts = IsWorthCompacting(table);
-                hasFound |= compacts;
-                if (compacts)
-                    await Options.Tasks.RunAsync(TaskName, detail: null, Shard.Value, _ => CompactAsync(table.Range)).ConfigureAwait(false);
+                bool compacts = IsWorthCompacting(table)
+                    && await Options.Tasks.RunAsync(TaskName, detail: null, Shard.Value, _ => CompactAsync(table)).ConfigureAwait(false);
+                _hasFound |= compacts;
                 TimeSpan pause = TimeProvider.System.GetElapsedTime(begun) * (compacts ? CompactionPauseTimes : SamplePauseTimes);
                 await Task.Delay(pause < historyWindow / PassesPerWindow ? pause : historyWindow / PassesPerWindow, either.Token)
                     .ConfigureAwait(false);
@@ -88,7 +87,7 @@ internal sealed class GarbageCompaction(ReplicaCore core, AppliedVersions versio
             }
 
             // A compaction keeps what an open snapshot of the engine sees, so only a pass that finds nothing is the last.
-            if (!hasFound)
+            if (!_hasFound)
                 _watch.NoteSearched(limit, tombstoneLimit);
         }
         catch (Exception error) when (error is ObjectDisposedException or OperationCanceledException or ShardForgeException or IOException)
@@ -97,15 +96,62 @@ internal sealed class GarbageCompaction(ReplicaCore core, AppliedVersions versio
         }
 
         // The engine is not entered, because a long compaction must not delay closing it.
-        async Task<bool> CompactAsync(KeyRange range)
+        async Task<bool> CompactAsync(SstSample table)
         {
-            await Core.Engine.Handle.Engine.CompactAsync(range, either.Token).ConfigureAwait(false);
-            return true;
+            IStorageEngine engine = Core.Engine.Handle.Engine;
+            try
+            {
+                if (!NeedsSpace)
+                {
+                    await engine.CompactAsync(table.Range, either.Token).ConfigureAwait(false);
+                    return true;
+                }
+            }
+            catch (OverloadedException error) when (error.Reason == OverloadReason.DiskFull)
+            {
+                // One SSTable may still fit.
+            }
+
+            return engine is LsmEngine lsm && await TryDropInPlaceAsync(lsm, table.Number, random, either.Token).ConfigureAwait(false);
         }
     }
 
-    private static bool IsWorthCompacting(SstSample table) =>
-        table.Share >= GarbageShareMin && table.Share * table.Bytes >= Math.Max(GarbageBytesMin, table.RangeBytes / RewrittenPerFreedMax);
+    // On a full disk, every rise of the limit is worth a pass.
+    private bool IsDue(Timestamp limit, StorageStatistics statistics, TimeSpan historyWindow)
+    {
+        if (NeedsSpace)
+            return limit > _passedLimit || _hasFound;
+        if (limit.Milliseconds - _passedLimit.Milliseconds <= historyWindow.TotalMilliseconds / PassesPerWindow)
+            return false;
+
+        // The last pass did not see what was in the memtables then.
+        if (_flushes != statistics.Flushes)
+            _watch.Repeat();
+        _flushes = statistics.Flushes;
+        return _watch.IsDue(statistics.DiskBytes / BytesPerWrite);
+    }
+
+    // The flush makes the limits and the range durable, and the versions that hide the dropped ones (R28).
+    private async Task<bool> TryDropInPlaceAsync(LsmEngine engine, ulong number, Func<double> random, CancellationToken cancellationToken)
+    {
+        Timestamp limit = AppliedState.ReadRecord(engine).HistoryLimit, deletes = AppliedState.ReadHeld(engine).TombstoneLimitAt(limit);
+        ShardShape shape = Core.AppliedShape;
+        if (engine.Sample(number, SecondSampleEntries, random, CanGo) is not { } table || table.Number != number
+            || table.Share < (remains.NeedsCleaning ? SharedGarbageShareMin : GarbageShareMin))
+            return false;
+        await engine.FlushAsync(cancellationToken).ConfigureAwait(false);
+        await engine.DropGarbageAsync(number, CanGo, cancellationToken).ConfigureAwait(false);
+        return true;
+
+        bool CanGo(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+            IsForeign(shape, key) || IsGarbage(engine, key, value, limit, deletes, isAlone: true);
+    }
+
+    private static bool IsForeign(ShardShape shape, ReadOnlySpan<byte> key) =>
+        MvccKey.SpaceOf(key) == KeySpace.Version && shape.HidesEngineKey(key);
+
+    private bool IsWorthCompacting(SstSample table) => table.Share >= GarbageShareMin
+        && (NeedsSpace || table.Share * table.Bytes >= Math.Max(GarbageBytesMin, table.RangeBytes / RewrittenPerFreedMax));
 
     private SstSample? Sample(ulong numberMax, Func<double> random)
     {
@@ -115,7 +161,8 @@ internal sealed class GarbageCompaction(ReplicaCore core, AppliedVersions versio
         {
             if (handle.Engine is not LsmEngine engine)
                 return null;
-            EntryTest test = (key, value) => IsGarbage(engine, key, value);
+            ShardShape? shape = NeedsSpace ? Core.AppliedShape : null;
+            EntryTest test = (key, value) => (shape is not null && IsForeign(shape, key)) || IsGarbage(engine, key, value);
             SstSample? first = engine.Sample(numberMax, FirstSampleEntries, random, test);
             return first is not null && IsWorthCompacting(first) ? engine.Sample(first.Number, SecondSampleEntries, random, test) : first;
         }
@@ -126,13 +173,18 @@ internal sealed class GarbageCompaction(ReplicaCore core, AppliedVersions versio
     }
 
     /// <summary>Whether a compaction would drop an entry as an old version. This may cost a read.</summary>
-    public bool IsGarbage(IStorageEngine engine, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    public bool IsGarbage(IStorageEngine engine, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) =>
+        IsGarbage(engine, key, value, Core.Applied.HistoryLimit, Core.Applied.TombstoneLimit, isAlone: false);
+
+    // A tombstone that is dropped alone, without the older versions of its key, would bring those back.
+    private static bool IsGarbage(
+        IStorageEngine engine, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Timestamp limit, Timestamp deletes, bool isAlone)
     {
-        Timestamp limit = Core.Applied.HistoryLimit;
         byte[] userKey = new byte[key.Length];
         return MvccKey.SpaceOf(key) == KeySpace.Version && MvccKey.TryReadVersion(key, userKey, out int length, out Timestamp commit)
             && commit <= limit
-            && ((commit <= Core.Applied.TombstoneLimit && !VersionHeader.Read(value, out _).IsPresentAt(limit))
+            && (((commit <= deletes || JournalKey.IsVersion(key)) && !VersionHeader.Read(value, out _).IsPresentAt(limit)
+                    && (!isAlone || MvccReader.ReadHeader(engine, userKey.AsSpan(0, length), commit.Previous).Timestamp.IsZero))
                 || MvccReader.ReadHeader(engine, userKey.AsSpan(0, length), limit).Timestamp > commit);
     }
 }

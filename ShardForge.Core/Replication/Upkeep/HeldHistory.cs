@@ -15,6 +15,8 @@ namespace ShardForge.Replication.Upkeep;
 /// applies the entry, because a check before proposing could be overtaken.</para>
 /// <para>Tombstones above the tombstone limit are kept even below the history limit, so that an incremental backup sees what was deleted. A
 /// split's child inherits this record with the rest of the engine. This is format version 1.</para>
+/// <para>They are also kept from the commit of a large transaction on, while the history limit has passed its unpublished writes (R89).
+/// Only then can a record have the number zero.</para>
 /// </remarks>
 /// <param name="Number">Rises with every change of the list of holds. Zero if there has never been a hold.</param>
 /// <param name="TombstoneLimit">Tombstones above this timestamp are kept.</param>
@@ -29,7 +31,7 @@ internal readonly record struct HeldHistory(ulong Number, Timestamp TombstoneLim
     /// <summary>Returns the timestamp at or below which tombstones may be collected.</summary>
     /// <param name="historyLimit">The shard's history limit.</param>
     public Timestamp TombstoneLimitAt(Timestamp historyLimit) =>
-        Number == 0 ? historyLimit : Timestamp.Earlier(TombstoneLimit, historyLimit);
+        this == default ? historyLimit : Timestamp.Earlier(TombstoneLimit, historyLimit);
 
     public void Write(Span<byte> target)
     {
@@ -63,6 +65,7 @@ internal readonly record struct HeldHistory(ulong Number, Timestamp TombstoneLim
         // The tombstone limit never falls, because tombstones up to the previous limit may already be gone.
         Timestamp before = TombstoneLimitAt(limit);
         limit = Timestamp.Later(limit, wanted);
-        return told.Number == 0 ? this : new(told.Number, Timestamp.Later(before, Timestamp.Earlier(told.TombstoneLimit, limit)));
+        Timestamp tombstones = Timestamp.Later(before, Timestamp.Earlier(told == default ? wanted : told.TombstoneLimit, limit));
+        return told.Number == 0 && tombstones == limit ? default : new(told.Number, tombstones);
     }
 }

@@ -22,7 +22,7 @@ internal sealed class HistoryLimitRaise(ReplicaCore core, ReplicaLocks locks, Pr
             // A prewrite may turn from a registered write into a lock between the two checks below, and be missed by both. Retry if the
             // locks changed.
             long lockChanges = locks.Changes;
-            Timestamp limit = Timestamp.Earlier(wanted, Timestamp.Earlier(Timestamps.LastKnown, locks.LowestMinimumCommit().Previous));
+            (Timestamp limit, HeldHistory told) = Cap(wanted, held);
             lock (Core.Gate)
             {
                 if (leader.IsLost)
@@ -33,12 +33,12 @@ internal sealed class HistoryLimitRaise(ReplicaCore core, ReplicaLocks locks, Pr
                 if (limit >= lowest)
                     limit = lowest.Previous;
                 HeldHistory known = Core.Applied.Held;
-                if (limit <= Core.Applied.HistoryLimit && held.Number <= known.Number && held.TombstoneLimit <= Core.Applied.TombstoneLimit)
+                if (limit <= Core.Applied.HistoryLimit && told.Number <= known.Number && told.TombstoneLimit <= Core.Applied.TombstoneLimit)
                     return true;
                 command = new LimitCommand(Core.Continuations)
                 {
                     Limit = limit,
-                    Held = held,
+                    Held = told,
                     ChargedBytes = Proposals.CommandOverheadBytes,
                     Leader = leader,
                 };
@@ -49,5 +49,17 @@ internal sealed class HistoryLimitRaise(ReplicaCore core, ReplicaLocks locks, Pr
 
         proposals.Propose(leader);
         return await command.WaitForFateAsync(cancellationToken).ConfigureAwait(false) == CommandOutcome.Applied;
+    }
+
+    // Publishing needs room, so a shard without room lets the limit pass committed staged writes, or nothing could ever be freed. Only the
+    // tombstones wait for them: if k@80 deleted a staged k@70 and were collected, the staged write would count again (R89).
+    private (Timestamp Limit, HeldHistory Held) Cap(Timestamp wanted, HeldHistory held)
+    {
+        Timestamp now = Timestamps.LastKnown, settled = Timestamp.Earlier(now, locks.LowestMinimumCommit().Previous);
+        held = held.Number == 0 ? default : held with { TombstoneLimit = Timestamp.Earlier(held.TombstoneLimit, settled) };
+        if (wanted <= settled || Options.Disk is not { MayPassUnpublished: true } || Core.Group!.HasRoom)
+            return (Timestamp.Earlier(wanted, settled), held);
+        Timestamp limit = Timestamp.Earlier(wanted, Timestamp.Earlier(now, locks.LowestMinimumCommit(withCommitted: false).Previous));
+        return (limit, held.Number == 0 && limit > settled ? new(0, settled) : held);
     }
 }

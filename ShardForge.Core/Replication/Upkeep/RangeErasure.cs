@@ -1,6 +1,7 @@
 using ShardForge.Mvcc;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Staging;
 using ShardForge.Storage.Lsm;
 
 namespace ShardForge.Replication.Upkeep;
@@ -10,7 +11,9 @@ namespace ShardForge.Replication.Upkeep;
 /// Say that a table is dropped at 50. A snapshot at 40 can still read it, so the range is erased only when the history limit has passed
 /// 50, and that snapshot is refused anyway. Later snapshots do not know the range.
 /// </remarks>
-internal sealed class RangeErasure(ReplicaCore core, Proposals proposals) : ReplicaPart(core)
+internal sealed class RangeErasure(
+    ReplicaCore core, Proposals proposals, StagedTransactions staged, Func<ShardCall, CancellationToken, ValueTask<ShardResponse>> execute)
+    : ReplicaPart(core)
 {
     private const int PutOffMax = 10;
 
@@ -32,7 +35,8 @@ internal sealed class RangeErasure(ReplicaCore core, Proposals proposals) : Repl
             if (CheckRanges(shape, epoch) is { } wrong)
                 return wrong;
             Timestamp limit = Core.Applied.HistoryLimit;
-            if (limit >= request.Timestamp && !await TryEraseAsync(leader, prefix, cancellationToken).ConfigureAwait(false))
+            if (limit >= request.Timestamp && !(await TryEraseStagedAsync(prefix, limit, shape, cancellationToken).ConfigureAwait(false)
+                && await TryEraseAsync(leader, prefix, cancellationToken).ConfigureAwait(false)))
                 return NotLeader();
 
             // If the shard has split meanwhile, its other half may still have the range.
@@ -59,6 +63,30 @@ internal sealed class RangeErasure(ReplicaCore core, Proposals proposals) : Repl
         _putOffCount = 0;
         return Core.Engine.Current is LsmEngine engine
             && await engine.PurgeDeletedRangesAsync(StagedKey.All, cancellationToken).ConfigureAwait(false);
+    }
+
+    // On a full disk, the history limit passes writes that are not published yet. They go first, or publishing would bring them back.
+    private async ValueTask<bool> TryEraseStagedAsync(
+        ReadOnlyMemory<byte> prefix, Timestamp limit, ShardShape shape, CancellationToken cancellationToken)
+    {
+        KeyRange erased = KeyRange.Prefix(prefix);
+        foreach (StagedTransaction record in staged.Affecting(erased, limit).Where(static each => each.Phase == StagedPhase.Committed))
+        {
+            WriteRequest request = new()
+            {
+                Step = WriteStep.Publish,
+                Id = record.Id,
+                KnownTimestamp = default,
+                CommitAt = record.Commit,
+                MayUseReserve = true,
+                Writes = [StagingRequests.AnchorOf(record.Without(erased), shape.Slots)],
+            };
+            ShardResponse response = await execute(new ShardCall(Shard, shape.Epoch, request), cancellationToken).ConfigureAwait(false);
+            if (response.Status != ShardStatus.Ok)
+                return false;
+        }
+
+        return true;
     }
 
     private async ValueTask<bool> TryEraseAsync(LeaderState leader, ReadOnlyMemory<byte> prefix, CancellationToken cancellationToken)

@@ -166,6 +166,13 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
             await Task.Delay(TimeSpan.FromMilliseconds(100), either.Token).ConfigureAwait(false);
         }
 
+        // These engines may write all their data anew before they free any.
+        while (Core.Engine.GetStatistics() is { DiskBytes: var bytes } && Options.Disk?.HasRoomFor(bytes) == false)
+        {
+            waitsFor($"Shard {Shard.Value} needs room for a copy of its {bytes:N0} bytes. Free space on its volume, or enlarge it.");
+            await Task.Delay(TimeSpan.FromSeconds(1), either.Token).ConfigureAwait(false);
+        }
+
         waitsFor(null);
         await (engine is SqliteEngine sqlite ? sqlite.RebuildAsync(either.Token) : engine.CompactAsync(KeyRange.All, either.Token).AsTask())
             .ConfigureAwait(false);
@@ -211,7 +218,8 @@ internal sealed class VersionCollector(ReplicaCore core, AppliedVersions version
                 continue;
 
             // A hold keeps an expired value like a tombstone, because either is the only trace of a change (R55).
-            if (hasVisible || (commit <= deletesLimit && !VersionHeader.Read(iterator.Value, out _).IsPresentAt(limit)))
+            bool isHeld = commit > deletesLimit && !JournalKey.IsVersion(key);
+            if (hasVisible || (!isHeld && !VersionHeader.Read(iterator.Value, out _).IsPresentAt(limit)))
                 batch.Delete(key);
             hasVisible = true;
         }

@@ -69,7 +69,7 @@ internal sealed class VersionFilter(ShardId shard, ShardShape created) : ICompac
             _hasVisible = true;
 
             // An expired value acts as a tombstone: it hides the older versions, so it may be dropped only at the bottom level.
-            return isBottom && commit <= deletesLimit && !VersionHeader.Read(value, out _).IsPresentAt(limit)
+            return isBottom && (commit <= deletesLimit || JournalKey.IsVersion(key)) && !VersionHeader.Read(value, out _).IsPresentAt(limit)
                 ? CompactionVerdict.DropUnique
                 : CompactionVerdict.Keep;
         }

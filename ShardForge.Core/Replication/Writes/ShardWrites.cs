@@ -17,10 +17,8 @@ namespace ShardForge.Replication.Writes;
 /// </remarks>
 internal sealed class ShardWrites(
     ReplicaCore core, ReplicaLocks locks, WriteEvaluation evaluation, DeferredResolutions lockEnds, Proposals proposals,
-    EngineStall stall, KeyLeaseGrants leases, TableLeaseGrants tableLeases) : ReplicaPart(core)
+    WriteRoom room, KeyLeaseGrants leases, TableLeaseGrants tableLeases) : ReplicaPart(core)
 {
-    private const int StallsForDeletesMax = 6;
-
     // The bytes that a packed key adds to its entry besides key and value: lengths, escapes, timestamp and header.
     private const int PackedOverheadBytes = 20;
 
@@ -42,6 +40,8 @@ internal sealed class ShardWrites(
         ShardShape shape;
         try
         {
+            if (room.MustPause(request))
+                await WriteRoom.PauseAsync(cancellationToken).ConfigureAwait(false);
             if (Core.Leader is { IsServing: false } && ResumedWrite.IsBlind(request))
                 resumed ??= new ResumedWrite(request, Timestamps.LastKnown);
             (LeaderState? leader, ShardResponse? refusal) = await EnterAsync(cancellationToken).ConfigureAwait(false);
@@ -200,8 +200,8 @@ internal sealed class ShardWrites(
     private ShardResponse? TryRegister(RegisteredWrite write, out bool hasLatches)
     {
         hasLatches = false;
-        if (RefuseForRoom(write) is { } full)
-            return full;
+        if (room.FindObstacle(write) is { } obstacle)
+            return NoRoom(obstacle);
         lock (Core.Gate)
         {
             if (write.Leader.IsLost)
@@ -212,15 +212,6 @@ internal sealed class ShardWrites(
         }
 
         return null;
-    }
-
-    // When the disk is full, deletes and drops may use the reserve, until the apply loop has failed several times even with it (R34).
-    private ShardResponse? RefuseForRoom(RegisteredWrite write)
-    {
-        Exception? stalledBy = stall.Cause;
-        if (write.OnlyDeletes || write.Request.MayUseReserve)
-            return stalledBy is not null && stall.Count > StallsForDeletesMax ? NoRoom(stalledBy.Message) : null;
-        return stalledBy is not null || !Core.Group!.HasRoom ? NoRoom(stalledBy?.Message ?? "deletes may still work") : null;
     }
 
     private ShardResponse NoRoom(string reason) => Options.IsLeadershipMoving?.Invoke() == true ? NotLeader() : Responses.DiskFull(reason);

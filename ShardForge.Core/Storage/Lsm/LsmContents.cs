@@ -48,6 +48,12 @@ internal sealed class LsmContents(LsmEnvironment environment)
     /// <summary>The size of level 0 that write stalls are based on.</summary>
     public int LevelZeroCount => Volatile.Read(ref _levelZeroCount);
 
+    /// <summary>Whether the next compaction waits for disk space. Writes then do not wait for it, because deletes must go on.</summary>
+    public bool IsCompactionHeldUp { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
+
+    /// <summary>The size of level 0 by which writes are slowed down or stopped.</summary>
+    public int LevelZeroBacklog => IsCompactionHeldUp ? 0 : LevelZeroCount;
+
     /// <summary>Whether there is room for one more immutable memtable. May be slightly stale.</summary>
     public bool CanRotate => Volatile.Read(ref _immutableCount) < environment.Options.ImmutableMemtablesMax;
 

@@ -203,6 +203,16 @@ internal sealed class LsmEngine : ITransactionalEngine, ILsmEngine, IMultiVersio
     public Task<bool> PurgeDeletedRangesAsync(KeyRange stillRead, CancellationToken cancellationToken) =>
         _purge.RunAsync(stillRead, cancellationToken);
 
+    /// <inheritdoc cref="DeletedRangePurge.DropGarbageAsync"/>
+    public Task DropGarbageAsync(ulong number, EntryTest isGarbage, CancellationToken cancellationToken) =>
+        _purge.DropGarbageAsync(number, isGarbage, cancellationToken);
+
+    /// <inheritdoc cref="JobRoom.NeededBytes"/>
+    public long RoomNeededBytes => _environment.Room.NeededBytes;
+
+    /// <inheritdoc cref="CompactionScheduler.ReviewRoom"/>
+    public void ReviewRoom() => _compactions.ReviewRoom();
+
     /// <inheritdoc cref="FullRewrite.RunAsync"/>
     public Task RewriteAsync(long rangeBytes, Func<long, Task> rangeDone, Action<string?> waitsFor, CancellationToken cancellationToken) =>
         new FullRewrite(_environment, _contents, _writes, _compactions, _health)

@@ -26,6 +26,7 @@ internal sealed class LsmEnvironment : IDisposable
         Shared = (context.Resources ?? _ownResources!).Lsm;
         Shared.AddEngine(Counters);
         Files = new LsmFiles(context.FileSystem, context.Directory!, Shared.Cache, Counters, scheduleDeletes, Shared);
+        Room = new JobRoom(this);
     }
 
     public StorageEngineContext Context { get; }
@@ -37,6 +38,8 @@ internal sealed class LsmEnvironment : IDisposable
     public LsmShared Shared { get; }
 
     public LsmFiles Files { get; }
+
+    public JobRoom Room { get; }
 
     public IFileSystem FileSystem => Context.FileSystem;
 

@@ -72,6 +72,12 @@ internal sealed class LsmShared : IDisposable
     /// <summary>Called when a background job finds the disk full.</summary>
     public Action? DiskIsFull { get; init; }
 
+    /// <inheritdoc cref="StorageResources.DiskMarginBytes"/>
+    public long DiskMarginBytes { get; init; }
+
+    /// <inheritdoc cref="StorageResources.NeedsSpace"/>
+    public Func<bool> NeedsSpace { get; init; } = static () => false;
+
     /// <inheritdoc cref="StorageResources.JobEnded"/>
     public Action<Exception?>? JobEnded { get; init; }
 

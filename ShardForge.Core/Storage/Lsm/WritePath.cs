@@ -254,7 +254,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
             // Publish the sequence number last, so that readers see the whole batch at once.
             Volatile.Write(ref contents.VisibleSequence, last);
             TimeSpan wait = _pace.After(
-                encoded.Length, contents.LevelZeroCount, contents.CanRotate, contents.Active.UsedBytes, _memtableBytesMax);
+                encoded.Length, contents.LevelZeroBacklog, contents.CanRotate, contents.Active.UsedBytes, _memtableBytesMax);
             if (wait > TimeSpan.Zero)
                 Volatile.Write(ref _pause, new Pause(health.RoomSignal(), wait));
             return true;
@@ -305,7 +305,7 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
     /// </summary>
     private bool TryMakeRoomLocked()
     {
-        if (_isHeld || contents.LevelZeroCount >= _options.LevelZeroStopTables)
+        if (_isHeld || contents.LevelZeroBacklog >= _options.LevelZeroStopTables)
             return false;
         Memtable active = contents.Active;
         _memtableBytesMax = environment.Shared.MemtableBytes(_options, environment.Counters, active.UsedBytes);

@@ -15,21 +15,27 @@ internal static class HistoryLimits
     public static Task RaiseAsync(TransactionContext context, Timestamp now, Timestamp limit, Deadline deadline,
         ShardRoute[]? leftOut = null)
     {
-        HeldHistory held = context.Holds?.Limit(now, ref limit) ?? default;
-        List<Task> raising = [];
-        foreach (ShardRoute shard in ShardsExcept(context, leftOut))
-        {
-            TransactionRequest request = new()
-            {
-                Question = held.Number == 0 ? TransactionRequestKind.Limit : TransactionRequestKind.HeldLimit,
-                Transaction = held.Number == 0 ? default : new OperationId(held.Number, held.TombstoneLimit.Value),
-                Keys = [],
-                Timestamp = limit,
-            };
-            raising.Add(context.Router.ReadAsync(request, (_, map) => map.Find(shard.Shard), deadline).AsTask());
-        }
+        TransactionRequest request = RequestFor(context, now, limit);
+        return Task.WhenAll(ShardsExcept(context, leftOut).Select(shard => AskAsync(context, shard, request, deadline)));
+    }
 
-        return Task.WhenAll(raising);
+    /// <summary>Lets the history limit pass the deletes that a shard has admitted while it refused puts for lack of space (R34).</summary>
+    /// <remarks>
+    /// Whoever deletes then wants the space back now, and not after the history window. Other shards keep their history, and so do open
+    /// snapshots and holds.
+    /// </remarks>
+    public static Task PassDeletesAsync(TransactionContext context, Timestamp now, Deadline deadline)
+    {
+        TransactionRequest question =
+            new() { Question = TransactionRequestKind.DeletedOnFullDisk, Transaction = default, Keys = [], Timestamp = now };
+        Timestamp highest = Timestamp.Earlier(
+            context.OldestSnapshotInCluster(), new(now.Value - ((ulong)WatchLagMilliseconds << Timestamp.CounterBits)));
+        return Task.WhenAll((context.Router.Maps.Current?.Shards ?? []).Select(async shard =>
+        {
+            Timestamp deleted = (await AskAsync(context, shard, question, deadline).ConfigureAwait(false)).Timestamp;
+            if (Timestamp.Earlier(deleted, highest) is { IsZero: false } limit)
+                await AskAsync(context, shard, RequestFor(context, now, limit), deadline).ConfigureAwait(false);
+        }));
     }
 
     /// <summary>Erases the keys with a prefix that nobody reads at or after <paramref name="droppedAt"/> (R49).</summary>
@@ -77,4 +83,20 @@ internal static class HistoryLimits
 
     private static IEnumerable<ShardRoute> ShardsExcept(TransactionContext context, ShardRoute[]? leftOut) =>
         (context.Router.Maps.Current?.Shards ?? []).Where(shard => leftOut?.Any(each => each.Shard == shard.Shard) != true);
+
+    private static TransactionRequest RequestFor(TransactionContext context, Timestamp now, Timestamp limit)
+    {
+        HeldHistory held = context.Holds?.Limit(now, ref limit) ?? default;
+        return new()
+        {
+            Question = held.Number == 0 ? TransactionRequestKind.Limit : TransactionRequestKind.HeldLimit,
+            Transaction = held.Number == 0 ? default : new OperationId(held.Number, held.TombstoneLimit.Value),
+            Keys = [],
+            Timestamp = limit,
+        };
+    }
+
+    private static Task<ShardResponse> AskAsync(
+        TransactionContext context, ShardRoute shard, TransactionRequest request, Deadline deadline) =>
+        context.Router.ReadAsync(request, (_, map) => map.Find(shard.Shard), deadline).AsTask();
 }

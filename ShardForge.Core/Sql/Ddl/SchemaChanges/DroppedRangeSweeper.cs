@@ -159,7 +159,19 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
                 await TryDeleteAsync(epochs, keys, lost, cancellationToken).ConfigureAwait(false);
         }
 
-        await FlushAsync(keys, cancellationToken).ConfigureAwait(false);
+        try
+        {
+            await FlushAsync(keys, cancellationToken).ConfigureAwait(false);
+        }
+        catch (OverloadedException error) when (error.Reason == OverloadReason.DiskFull
+            && Array.TrueForAll(notes, static note => note.Key.AsSpan().SequenceEqual(NoteOf(note.Value))))
+        {
+            // Not even tombstones fit. A small index must not keep the sweep from the large table that comes after it.
+            Timestamp now = await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
+            writes.AddRange(small.Select(prefix => new StoredEntry(KeyOf(ErasuresId, (long)now.Value, prefix), prefix)));
+            small.Clear();
+        }
+
         if (small.Count > 0 && _client.Context.Holds?.All.Any(static hold => hold.Kind == HoldKind.Deletes) == true)
         {
             long deletedAt = (await _client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Milliseconds;

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using ShardForge.Mvcc;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Types;
@@ -42,7 +43,7 @@ internal static class JournalKeys
 
     private static byte[] WritePrefix(byte[] bytes, DatabaseId database)
     {
-        ((ReadOnlySpan<byte>)[0x81, 50, 0x81, 3]).CopyTo(bytes);
+        JournalKey.Prefix.CopyTo(bytes);
         BinaryPrimitives.WriteUInt32BigEndian(bytes.AsSpan(PrefixBytes - sizeof(uint)), database.Number);
         return bytes;
     }

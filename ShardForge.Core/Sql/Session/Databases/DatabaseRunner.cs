@@ -66,10 +66,13 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
             return SessionStatements.Done(tag);
         }
 
+        bool onlyDrops = parsed.Statement is Drop && _store.Transaction.Writes.Count <= _store.DropWriteCount;
         await context.Locks.TakeBeforeAsync(parsed.Statement).ConfigureAwait(false);
         await ChangeAsync(parsed.Statement).ConfigureAwait(false);
         await context.CompleteAsync().ConfigureAwait(false);
         DdlEvents.Write(session, parsed, context.Catalog, _store);
+        if (onlyDrops)
+            _store.DropWriteCount = _store.Transaction.Writes.Count;
         return SessionStatements.Done(tag);
     }
 
@@ -208,7 +211,6 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
                 && (!database.Id.IsDefault || (client.Database == name && !ClusterClients.IsInProcess(client.ProcessId))),
             $"database \"{name}\"", drop.IsForced).ConfigureAwait(false);
 
-        bool onlyDrops = _store.Transaction.Writes.Count <= _store.DropWriteCount;
         DdlContext last = await (database.Id.IsDefault ? _default.DropAsync() : DropContentsAsync(database.Id)).ConfigureAwait(false);
         if (!database.Id.IsDefault || last.Catalog.Databases.Find(database.Id) != DatabaseImage.Empty.Find(database.Id))
             _store.Put(DatabaseTables.RowOf(database).Key, null);
@@ -216,8 +218,6 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
             Put(DatabaseTables.RowOf(scope, []));
         last.Change.Forget(database.Id.Oid);
         last.Change.Finish();
-        if (onlyDrops)
-            _store.DropWriteCount = _store.Transaction.Writes.Count;
     }
 
     private async Task<DdlContext> DropContentsAsync(DatabaseId database)

@@ -107,9 +107,15 @@ internal sealed class CompactionRunner(
             // An object store that is down hinders no writes: the scheduler leaves cold SSTables alone until it answers.
             if (failure is ObjectStoreUnavailableException)
                 LsmHealth.FailWaiters(job.Manual is null ? [] : [job.Manual.Completion], CompactionScheduler.StoreIsDown(failure.Message));
+            else if (failure is NoRoomException)
+                LsmHealth.FailWaiters(job.Manual is null ? [] : [job.Manual.Completion], NoRoom(failure));
             else if (!(failure is OperationCanceledException && job.Manual is { Stop.IsCancellationRequested: true }))
                 health.OnJobFailed(failure);
             ended(job);
+
+            // Writers that wait for this compaction go on without it.
+            if (failure is NoRoomException)
+                health.SignalRoom();
             return;
         }
 
@@ -122,6 +128,9 @@ internal sealed class CompactionRunner(
         outputs.TrimManifest();
         health.OnProgress();
     }
+
+    private static OverloadedException NoRoom(Exception refusal) =>
+        new($"{refusal.Message} Free space on that volume, or enlarge it.", refusal) { Reason = OverloadReason.DiskFull };
 
     private long Install(CompactionJob job)
     {
@@ -167,6 +176,7 @@ internal sealed class CompactionRunner(
         List<TableFile> merged = [.. pick.Tables.Except(job.Untouched)];
         if (merged.Count == 0)
             return;
+        Action<int> useRoom = environment.Room.Ask(job.Manual is null ? JobRoom.Automatic : JobRoom.Manual, TableRange.Bytes([.. merged]));
         RangeTombstone[] tombstones =
             [.. merged.Where(static table => table.HasTombstones).SelectMany(static table => table.Reader.Tombstones)];
 
@@ -217,6 +227,7 @@ internal sealed class CompactionRunner(
         {
             part.BytesWritten += written;
             environment.Counters.AddDiskBytes(written);
+            useRoom(written);
             environment.Shared.RateLimit.Wait(written, workers.RunUrgent, job.Stop);
         }
     }

@@ -184,6 +184,15 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
         }
     }
 
+    /// <summary>Starts the compactions that have waited for disk space, if they may run now. Does blocking file I/O.</summary>
+    public void ReviewRoom()
+    {
+        if (!_environment.Room.Review())
+            return;
+        BeginLate();
+        _health.SignalRoom();
+    }
+
     public void TakeWaitersLocked(List<TaskCompletionSource> waiters)
     {
         while (_manual.TryDequeue(out ManualCompaction? manual))
@@ -263,7 +272,18 @@ internal sealed class CompactionScheduler : IBackgroundWork, IAsyncDisposable
     private TableFile[] FindUnreadableLocked() => _environment.Shared.Cold is not { IsDown: true } ? []
         : [.. _contents.Versions.Current.Levels.SelectMany(static level => level).Where(static table => table.Stub is not null)];
 
+    // While a compaction waits for disk space, merging level 0 in place keeps reads fast, for as long as that fits.
     private CompactionPick? PickLocked(LsmVersion version)
+    {
+        CompactionPick? pick = PickBestLocked(version);
+        _contents.IsCompactionHeldUp = pick is { IsMove: false } && !Fits(pick);
+        return !_contents.IsCompactionHeldUp ? pick
+            : RunPicker.PickWithinLevelZero(version, _options, _running) is { } within && Fits(within) ? within : null;
+
+        bool Fits(CompactionPick each) => _environment.Room.MayTry(JobRoom.Automatic, each.Bytes);
+    }
+
+    private CompactionPick? PickBestLocked(LsmVersion version)
     {
         if (PostponementLeftLocked > TimeSpan.Zero
             && 2 * _contents.LevelZeroCount < _options.LevelZeroTables + _options.LevelZeroSlowdownTables)

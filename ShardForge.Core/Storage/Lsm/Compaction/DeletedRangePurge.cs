@@ -58,6 +58,26 @@ internal sealed class DeletedRangePurge(
         return true;
     }
 
+    /// <summary>Rewrites one SSTable in place without its garbage, which needs room only for the rest of that file.</summary>
+    /// <remarks>Unlike a purge, this may run beside other calls.</remarks>
+    /// <param name="number">The SSTable.</param>
+    /// <param name="isGarbage">Finds the entries that nobody will read, by what was flushed before the call.</param>
+    /// <param name="cancellationToken">Cancels the rewrite.</param>
+    public async Task DropGarbageAsync(ulong number, EntryTest isGarbage, CancellationToken cancellationToken)
+    {
+        health.ThrowIfFailed();
+        ulong written = Volatile.Read(ref contents.VisibleSequence);
+        using CancellationTokenSource stop = CancellationTokenSource.CreateLinkedTokenSource(environment.Stop.Token, cancellationToken);
+        await environment.Threads.RunAsync($"{environment.Name} purge", () =>
+        {
+            // An older snapshot may not see what has made an entry garbage.
+            if (environment.Snapshots.ToArray() is [ulong oldest, ..] && oldest < written)
+                return;
+            ReplaceAll(table => table.Number == number,
+                (table, edit) => Rewrite(table, edit, keptAbove: 0, new GarbageFilter(isGarbage), stop.Token), stop.Token);
+        }).ConfigureAwait(false);
+    }
+
     private (RangeTombstoneSet Deleted, bool NeedsFlush) FindTombstones()
     {
         using ReadState state = contents.AcquireState();
@@ -79,7 +99,7 @@ internal sealed class DeletedRangePurge(
             return;
         ulong newest = deleted.BySequence[^1].Sequence;
         ReplaceAll(table => table.HasTombstones && table.Summary.SmallestSequence <= newest,
-            (table, edit) => Rewrite(table, edit, keptAbove: newest, stop), stop);
+            (table, edit) => Rewrite(table, edit, keptAbove: newest, filter: null, stop), stop);
     }
 
     /// <returns>Whether no SSTable has a deleted entry any more.</returns>
@@ -88,7 +108,7 @@ internal sealed class DeletedRangePurge(
         RangeTombstone[] ranges = RangeTombstoneSet.Fragment(deleted.BySequence);
         ReplaceAll(table => Array.Exists(ranges, range => IsWithin(table, range)), static (_, _) => { }, stop);
         return ReplaceAll(table => Array.Exists(ranges, range => HasEntryBelow(table, range)),
-            (table, edit) => Rewrite(table, edit, keptAbove: 0, stop), stop);
+            (table, edit) => Rewrite(table, edit, keptAbove: 0, filter: null, stop), stop);
     }
 
     private static bool IsWithin(TableFile table, RangeTombstone range) => table.Summary.LargestSequence < range.Sequence
@@ -158,6 +178,10 @@ internal sealed class DeletedRangePurge(
             outputs.Delete(edit);
             if (!DiskErrors.IsDiskFull(error) || health.IsEditInDoubt)
                 throw;
+
+            // This is what the reserve is for.
+            if (environment.Shared.NeedsSpace())
+                environment.Shared.DiskIsFull?.Invoke();
             return false;
         }
         finally
@@ -170,17 +194,23 @@ internal sealed class DeletedRangePurge(
     }
 
     // The output has a subset of the input's keys and sequence numbers, so it can take the input's place in any level.
-    private void Rewrite(PlacedTable input, VersionEdit edit, ulong keptAbove, CancellationToken stop)
+    private void Rewrite(PlacedTable input, VersionEdit edit, ulong keptAbove, ICompactionFilter? filter, CancellationToken stop)
     {
+        Action<int> useRoom = environment.Room.Ask(input.Table.Number, input.Table.Bytes);
         MergeTask task = new()
         {
             Snapshots = environment.Snapshots.ToArray(),
             TableBytes = long.MaxValue,
             VersionSuffixBytes = contents.SuffixBytes,
+            Filter = filter,
         };
         RangeTombstoneSet kept = RangeTombstoneSet.Build([.. input.Table.Reader.Tombstones.Where(each => each.Sequence > keptAbove)]);
         using LevelCursor entries = new(new TableRun([input.Table]), fillCache: false);
-        outputs.Write(task, entries, kept, edit, input.Level, environment.Counters.AddDiskBytesOf, stop);
+        outputs.Write(task, entries, kept, edit, input.Level, written =>
+        {
+            environment.Counters.AddDiskBytesOf(written);
+            useRoom(written);
+        }, stop);
         outputs.SyncDirectory();
     }
 
@@ -194,4 +224,10 @@ internal sealed class DeletedRangePurge(
     }
 
     private readonly record struct PlacedTable(int Level, TableFile Table);
+
+    private sealed class GarbageFilter(EntryTest isGarbage) : ICompactionFilter
+    {
+        public CompactionVerdict Decide(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, bool isBottom) =>
+            isGarbage(key, value) ? CompactionVerdict.DropUnique : CompactionVerdict.Keep;
+    }
 }

@@ -27,11 +27,12 @@ internal sealed class FullRewrite(
         {
             foreach (KeyRange range in ranges)
             {
-                for (bool isFiltered = false; !isFiltered;)
+                for (bool? isFiltered = null; isFiltered != true;)
                 {
                     long bytes = TablesIn(range).Sum(static table => table.Bytes);
                     isFiltered = await TryRewriteAsync(range, waitsFor, cancellationToken).ConfigureAwait(false);
-                    await rangeDone(bytes).ConfigureAwait(false);
+                    if (isFiltered is not null)
+                        await rangeDone(bytes).ConfigureAwait(false);
                 }
             }
 
@@ -45,7 +46,8 @@ internal sealed class FullRewrite(
         await WaitAsync(() => FindReplaced(next), waitsFor, cancellationToken).ConfigureAwait(false);
     }
 
-    private async Task<bool> TryRewriteAsync(KeyRange range, Action<string?> waitsFor, CancellationToken cancellationToken)
+    /// <returns>Whether the filter was applied, or null if the compaction has only waited for disk space.</returns>
+    private async Task<bool?> TryRewriteAsync(KeyRange range, Action<string?> waitsFor, CancellationToken cancellationToken)
     {
         // A compaction that is running may go by an older history limit. Its output must count as old too.
         ulong written = Volatile.Read(ref contents.VisibleSequence);
@@ -55,7 +57,16 @@ internal sealed class FullRewrite(
             : environment.Snapshots.ToArray() is [ulong oldest, ..] && oldest < written ? "A read of the replica is under way." : null,
             waitsFor, cancellationToken).ConfigureAwait(false);
         bool wasCold = TablesIn(range).Exists(static table => table.Stub is not null);
-        await compactions.CompactAsync(range, progress: null, cancellationToken).ConfigureAwait(false);
+        try
+        {
+            await compactions.CompactAsync(range, progress: null, cancellationToken).ConfigureAwait(false);
+        }
+        catch (OverloadedException error) when (error.InnerException is NoRoomException refusal)
+        {
+            await WaitAsync(() => environment.Room.MayTry(JobRoom.Manual, refusal.NeededBytes) ? null : error.Message, waitsFor,
+                cancellationToken).ConfigureAwait(false);
+            return null;
+        }
 
         // Cold data goes back to the store at once, since the disk may have no room for all of it.
         if (wasCold)

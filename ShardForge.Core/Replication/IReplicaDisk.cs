@@ -1,0 +1,23 @@
+namespace ShardForge.Replication;
+
+/// <summary>What a replica knows about the space on its node's disks (R34). Only <see cref="HasRoomFor"/> does I/O.</summary>
+internal interface IReplicaDisk
+{
+    /// <summary>Whether the node refuses puts for lack of space.</summary>
+    bool NeedsSpace { get; }
+
+    /// <summary>Whether most of the reserve is used up.</summary>
+    bool IsNearlyOut { get; }
+
+    /// <summary>Whether the node log has more room than drops, timestamps and elections need.</summary>
+    bool HasLogRoom { get; }
+
+    /// <summary>Whether all nodes can handle a history limit above writes that are not published yet (R89).</summary>
+    bool MayPassUnpublished { get; }
+
+    /// <summary>Whether so many bytes fit on the replica's disk without causing writes to be refused.</summary>
+    bool HasRoomFor(long bytes);
+
+    /// <summary>Whether a key is one of the application's, or belongs to one of its tables.</summary>
+    bool IsUserData(ReadOnlySpan<byte> key);
+}
