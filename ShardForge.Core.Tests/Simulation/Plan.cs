@@ -12,6 +12,7 @@ internal sealed record Plan
     [
         (Setup.Cold, ["shelves"], "store"), (Setup.Disks, [], "lost-disk"), (Setup.Shared, [], "second-process"),
         (Setup.Upgrade, [], "finish"), (Setup.Encrypted, [], "purge"), (Setup.Tenants, ["homes"], "lost-shard"),
+        (Setup.Full, [], "stays-full"),
     ];
 
     // A copy of a data directory is complete for only a day, and needs an operator who deletes a marker. So cold storage goes only with
@@ -83,14 +84,16 @@ internal sealed record Plan
 
         // The weights of the lists are only what most seeds begin with. The others take everything as equally likely.
         bool isEven = dice.OneIn(3);
-        Setup dealt = Deck.Deal([.. s_setups.Select(static each => each.Setup), .. new Setup[5]], turn)[0];
-        Setup drawn = s_setups.Where(_ => dice.OneIn(16)).Aggregate(dealt, static (all, each) => all | each.Setup);
+        Setup[] usual = [.. s_setups.Select(static each => each.Setup).Where(static each => each != Setup.Full)];
+        Setup dealt = Deck.Deal([.. usual, .. new Setup[5]], turn)[0];
+        Setup drawn = usual.Where(_ => dice.OneIn(16)).Aggregate(dealt, static (all, each) => all | each);
         Setup chosen = (given ?? drawn) | added;
         (Setup Setup, string[] Workloads, string Fault)[] setups = Array.FindAll(s_setups, each => chosen.HasFlag(each.Setup));
 
         // Some runs have only faults that no client may notice. Others are about the operator, and have more nodes and less else.
         bool isOperated = Deck.Deal([true, false, false], turn)[0], isGentle = !isOperated && dice.OneIn(7);
         int nodes = isOperated ? dice.Pick(3, 4, 5, 5) : dice.OneIn(4) ? dice.Pick(1, 1, 4, 5) : 3;
+        nodes = chosen.HasFlag(Setup.Full) ? dice.Pick(1, 3, 3) : nodes;
         bool hasTenants = chosen.HasFlag(Setup.Tenants);
         (string Name, int Weight, string[] Faults)[] all = [.. Workload.All.Select(static each => (each.Name, each.Weight, each.Faults))];
         (string Name, int Weight, string[] Faults)[] workloads =
@@ -107,7 +110,7 @@ internal sealed record Plan
             Shards = hasTenants ? dice.Pick(4, 4, 7, 12, 16) : dice.Pick(1, 2, 2, 3, 3, 4),
             ReplicationFactor = nodes == 5 && !hasTenants && dice.OneIn(2) ? 5 : null,
             Colocates = dice.OneIn(2),
-            MixesEngines = dice.OneIn(6),
+            MixesEngines = dice.OneIn(6) && !chosen.HasFlag(Setup.Full),
             // A purge waits for the history window.
             HistoryWindow = dice.OneIn(3) || (chosen.HasFlag(Setup.Encrypted) && dice.OneIn(2))
                 ? TimeSpan.FromSeconds(dice.Pick(0, 1, 4)) : TimeSpan.FromMinutes(10),
@@ -139,7 +142,7 @@ internal sealed record Plan
                 .. dice.OneIn(5) && !chosen.HasFlag(Setup.Cold) ? ["disaster"] : Array.Empty<string>(),
                 .. Some(Lane.Lasting, !isGentle && dice.OneIn(3) ? 1 : 0, turn),
                 .. Some(Lane.Decay, dice.OneIn(3) ? 1 : 0, turn),
-                .. setups.Where(each => !isGentle || each.Setup == Setup.Upgrade).Select(static each => each.Fault),
+                .. setups.Where(each => !isGentle || each.Setup is Setup.Upgrade or Setup.Full).Select(static each => each.Fault),
                 .. hasTenants && !isGentle && dice.OneIn(2) ? ["lost-for-good"] : Array.Empty<string>(),
             ],
         };

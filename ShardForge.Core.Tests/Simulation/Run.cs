@@ -141,7 +141,8 @@ internal sealed class Run(World world, Dice dice)
         }
 
         world.KeepsSessionsLocal = true;
-        foreach (Fault lasting in world.Plan.FaultsOf(Lane.Lasting).Where(_ => Operator.HasSpareCopies(world)))
+        foreach (Fault lasting in world.Plan.FaultsOf(Lane.Lasting)
+            .Where(each => each.Name == "stays-full" || Operator.HasSpareCopies(world)))
         {
             await UnderLoadAsync(async () =>
             {

@@ -23,4 +23,7 @@ internal enum Setup
 
     /// <summary>Five to nine nodes have databases in several homes, and some shards lose their majority in the end.</summary>
     Tenants = 32,
+
+    /// <summary>The disks of one or three nodes fill in the end, and only deleting data gives them room again.</summary>
+    Full = 128,
 }

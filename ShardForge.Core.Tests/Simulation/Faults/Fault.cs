@@ -95,6 +95,7 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("lost-shard", Lane.Lasting, 0, LastingFaults.LoseShardAsync),
         new("long-snapshot", Lane.Lasting, 1, SnapshotFaults.OutliveAsync),
         new("lost-link", Lane.Lasting, 1, LastingFaults.LoseLinkAsync),
+        new("stays-full", Lane.Lasting, 0, FullDisks.StrikeAsync),
         new("diverge", Lane.Decay, 1, Decay.DivergeAsync),
         new("corrupt-small", Lane.Decay, 1, Decay.CorruptSmallFileAsync),
         new("lost-for-good", Lane.Final, 0, LastingFaults.LoseShardsForGoodAsync),

@@ -19,12 +19,12 @@ internal sealed class ReadModel(StoreModel store)
     public void NoteGet(ReadOnlySpan<byte> bytes, Timestamp from, Timestamp upTo, ulong? value)
     {
         KeyModel key = store[bytes];
-        Add(() => key.MayHaveHad(value, from, upTo) ? null
+        Add(() => key.MayHaveHad(value, from, upTo) || store.MayLackVersions(key.Bytes) ? null
             : $"finds {(value is null ? "no" : "a wrong")} value of {key} at {from}, where its version is {key.VersionAt(from).Commit}");
     }
 
     /// <summary>Records a scan. It may still get further entries.</summary>
-    public void NoteScan(ScanRecord scan) => Add(() => FindFault(scan));
+    public void NoteScan(ScanRecord scan) => Add(() => store.MayLackVersions(scan.Range.Start.Span) ? null : FindFault(scan));
 
     /// <summary>Records that a leader has found a key unchanged from the start of a transaction until just before its commit.</summary>
     public void NoteValidation(KeyModel key, Timestamp start, Timestamp commit) => Add(() => FindChange(key, start, commit));

@@ -10,6 +10,7 @@ namespace ShardForge.Tests.Simulation;
 /// <remarks>It gets each entry when the first replica applies it. It forgets no version, and knows nothing of the storage engine.</remarks>
 internal sealed class StoreModel
 {
+    private readonly List<KeyRange> _erasedAfterFullDisk = [];
     private readonly Dictionary<string, KeyModel> _keys = new(StringComparer.Ordinal);
     private readonly Dictionary<OperationId, TransactionModel> _transactions = [];
     private readonly Dictionary<ShardId, Timestamp> _closed = [];
@@ -59,6 +60,15 @@ internal sealed class StoreModel
         if (!found.IsZero && found == due.Commit && (value is null ? !mayBeGone : KeyModel.HashOf(value) != due.Value))
             Invariants.Fail($"reads the version {found} of {key} with another value than was written");
         key.NoteRead(at);
+    }
+
+    /// <summary>Whether a key's range was erased after a full disk, perhaps with staged writes that never became versions (R89).</summary>
+    public bool MayLackVersions(ReadOnlySpan<byte> userKey)
+    {
+        if (_erasedAfterFullDisk.Count == 0 || NamespaceKey.NamespaceOf(userKey) != KeyNamespace.Tables)
+            return false;
+        ReadOnlyMemory<byte> engineKey = MvccKey.PrefixRange(KeySpace.Version, userKey).Start;
+        return _erasedAfterFullDisk.Exists(range => range.Contains(engineKey.Span));
     }
 
     public void Apply(ShardId shard, LogIndex index, ReadOnlySpan<byte> entry)
@@ -128,6 +138,8 @@ internal sealed class StoreModel
 
     private void Erase(ShardId shard, LogIndex index, ReadOnlySpan<byte> start, ReadOnlySpan<byte> end)
     {
+        if (ErrorJudge.Since(TimeSpan.Zero).HasFlag(Effects.FullDisk))
+            _erasedAfterFullDisk.Add(KeyRange.Between(start.ToArray(), end.ToArray()));
         foreach (KeyModel key in _keys.Values)
         {
             if (key.Versions.Count == 0 || start.SequenceCompareTo(key.EngineKey) > 0 || end.SequenceCompareTo(key.EngineKey) <= 0)

@@ -47,9 +47,9 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
             Transport = Transport,
             EncryptsLinks = false,      // the system's TLS has randomness that no seed decides
             HostName = machine.Name,
-            LogSegmentBytes = dice.Pick(128 << 10, 1 << 20),
+            LogSegmentBytes = world.Plan.Has(Setup.Full) ? FullDisks.SegmentBytes : dice.Pick(128 << 10, 1 << 20),
             ColdRound = TimeSpan.FromMilliseconds(dice.Pick(100, 1_000)),
-            DiskReserveBytes = 128 << 10,
+            DiskReserveBytes = world.Plan.Has(Setup.Full) ? FullDisks.ReserveBytes : 128 << 10,
             ProcessMemoryBytes = 1L << 30,
         };
         try

@@ -1,0 +1,109 @@
+using ShardForge.Metadata.History;
+
+namespace ShardForge.Tests.Simulation;
+
+/// <summary>Disks that fill at any step, and get no more room. Reads must go on, and deleting data must bring writes back.</summary>
+internal sealed class FullDisks(Nemesis nemesis)
+{
+    /// <summary>The reserve and the segments of the log in such a seed, in proportions like the real ones.</summary>
+    public const int ReserveBytes = 2 << 20, SegmentBytes = 128 << 10;
+
+    // The ballast has 4 MB, which is more than a node needs to admit puts again.
+    private const int Parts = 250, PartBytes = 16_000;
+
+    private const string Load = """
+        insert into ballast select g, (select string_agg(md5(g || '/' || i), '') from generate_series(1, 500) i)
+        from generate_series(1, 250) g on conflict do nothing
+        """;
+
+    private static readonly string?[] s_ways =
+        ["drop table if exists ballast", "drop table if exists ballast", "truncate ballast", "delete from ballast", null];
+
+    private readonly World _world = nemesis.World;
+    private readonly Dice _dice = nemesis.Dice;
+
+    public static Task StrikeAsync(Nemesis nemesis) => new FullDisks(nemesis).RunAsync();
+
+    private async Task RunAsync()
+    {
+        // Every disk must have the ballast and one reserve. Slots and archives keep the space, as the manual says.
+        if (!_world.Plan.Has(Setup.Full) || _world.Members.Count is not (1 or 3) || _world.Plan.MixesEngines
+            || (_world.Plan.Setups & (Setup.Cold | Setup.Disks | Setup.Upgrade)) != Setup.None
+            || _world.Plan.Workloads.Any(static name => name is "slot" or "archive" or "schedule"))
+            return;
+        string? way = _dice.Pick(s_ways);
+        await CallAsync(_dice.Pick(_world.Serving), "stores the ballast", (db, sql) => way is null ? PutAsync(db) : LoadAsync(sql));
+
+        // Rows that are not published yet can only be dropped.
+        if (way == "delete from ballast")
+            await Disasters.UntilPublishedAsync(_world);
+        await nemesis.AimAsync();
+
+        // One of three nodes may be down, and the others need not all be full.
+        Machine[] order = _dice.Some(_world.Members, _world.Members.Count);
+        Machine? lost = order.Length == 3 && _dice.OneIn(4) ? order[2] : null;
+        Machine[] full = order[.._dice.Pick(order.Length, order.Length, _dice.Between(1, order.Length))];
+        full = [.. full.Where(each => each != lost)];
+        using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.FullDisk | Effects.LostHistory,
+            $"The disk of {string.Join(" and ", full.Select(static each => each.Name))} stays full"
+            + (lost is null ? "" : $", and {lost.Name} is off"));
+        IDisposable? down = lost?.CutPower();
+        IDisposable[] limits = Array.ConvertAll(full, machine => machine.Disk.Fill(_dice.Pick(0, 100_000, 400_000, 700_000)));
+        Machine[] serving = [.. _world.Serving.Where(each => each != lost)];
+        await nemesis.LastAsync();
+        await Task.Delay(TimeSpan.FromSeconds(1));
+        if (_dice.OneIn(2))
+        {
+            foreach (Machine machine in _dice.Some(full, _dice.Between(1, full.Length)))
+                machine.CutPower().Dispose();
+            await nemesis.LastAsync();
+        }
+
+        foreach (Machine machine in serving)
+            await CallAsync(machine, "logs in and reads", (db, sql) => ReadAsync(db, sql, isTable: way is not null), usesWire: true);
+        await CallAsync(_dice.Pick(serving), way ?? "deletes the ballast's keys", (db, sql) =>
+            way is null ? db.DeleteRangeAsync("ballast/", "ballast0").AsTask() : sql.QueryAsync(way));
+        await nemesis.UntilServingAsync(serving);
+        down?.Dispose();
+        await World.UntilAsync("no disk is full", () => World.FindAsync(full, static machine => machine.CallAsync(
+            static node => Task.FromResult(node.Db is { } db ? FindFullDisk(db) : "it is closed"), otherwise: "it does not answer")));
+        Array.ForEach(limits, static limit => limit.Dispose());
+        await CallAsync(serving[0], "drops the ballast", static (_, sql) => sql.QueryAsync("drop table if exists ballast"));
+    }
+
+    private static string? FindFullDisk(ShardForgeCluster db) =>
+        db.GetStatus().ProblemDetails.FirstOrDefault(static each => each.Kind == HealthProblemKinds.DiskFull) is not { } problem ? null
+            : $"{problem.Text} {db.Node.ClusterState.Holds.Count(static hold => hold.Kind == HoldKind.History)} holds keep history.";
+
+    private static async Task LoadAsync(ISqlSession sql)
+    {
+        await sql.QueryAsync("create table if not exists ballast (id int primary key, body text)");
+        await sql.QueryAsync(Load);
+    }
+
+    private static async Task PutAsync(ShardForgeCluster db)
+    {
+        Random random = new(1);
+        for (int i = 0; i < Parts; i++)
+            await db.PutAsync($"ballast/{i}", random.GetHexString(PartBytes));
+    }
+
+    private static async Task ReadAsync(ShardForgeCluster db, ISqlSession sql, bool isTable)
+    {
+        if (isTable ? await sql.NumberAsync("select count(*) from ballast") != Parts
+            : await sql.NumberAsync("select 1") != 1 || await db.GetStringAsync("ballast/7") is not { Length: PartBytes })
+            Report.Fail($"{db.NodeId} does not read the ballast from a full disk.");
+    }
+
+    private Task CallAsync(Machine machine, string what, Func<ShardForgeCluster, ISqlSession, Task> work, bool usesWire = false) =>
+        World.UntilAsync($"{machine.Name} {what}", () => machine.CallAsync<string>(async node =>
+        {
+            if (!node.IsOpen)
+                return "it is opening";
+            Client client = new(_world, node, "Ballast", _dice.Split()) { UsesWire = usesWire };
+            Outcome outcome = await client.SqlAsync(
+                what, CallKind.Writes | CallKind.MayConflict | CallKind.MayDeadlock, sql => work(client.Db, sql));
+            await client.CloseSessionAsync();
+            return outcome == Outcome.Done ? null : client.LastError?.Message;
+        }, World.RecoveryLimit, "it does not answer"));
+}
