@@ -330,7 +330,7 @@ internal sealed class NodeRuntime
         DiskWatch watch = new(_core, _replicas, _faults, _signal);
         ReplicaComparison comparison = new(_core, _replicas, reads);
         Repair = new NodeRepair(_core, _replicas, _faults, _signal, watch, reads,
-            new ReplicaMover(_core, _replicas, _faults, _folders, copier, Router, Monitor.Evacuation.MayLead), comparison,
+            new ReplicaMover(_core, _replicas, _faults, _folders, copier, Router), comparison,
             new Scrubber(_core, _replicas, watch, comparison));
         Monitor.Own.Add(Repair.FindProblems);
         _repaired = new RepairedDirectory(_core, _replicas, _readiness, comparison, Sql);

@@ -90,7 +90,6 @@ internal sealed class OpenReplicas(NodeCore core, ShardMaps maps, ReplicaSetting
 
         Disk disk = core.Disks.Locate(log, isNew);
         OutvotedReplica.CheckBeforeOpen(core, descriptor.Shard, disk.DirectoryOf(log.Replica), log.Generation);
-        DiscardedReplica.CheckBeforeOpen(core.Location.Files, disk.DirectoryOf(log.Replica), log.Generation);
         FlushDirectories(disk, log);
         NewChild? child = children.Take(log.Replica);
         ShardReplicaOptions options = settings.Of(log.Replica, log.Generation, descriptor, record.Settings, children) with

@@ -158,7 +158,7 @@ public sealed class EmptyingFullDiskTests
     }
 
     [Test]
-    public async Task A_returning_node_deletes_its_outdated_replica_if_the_snapshot_does_not_fit_beside_it()
+    public async Task A_returning_node_says_that_its_snapshot_does_not_fit()
     {
         await using ShardForgeTestCluster cluster = await StartAsync(s_options with { Nodes = 3, HistoryWindow = TimeSpan.FromSeconds(1) });
         await cluster[0].RunAsync($"{Load("big")}; {Load("kept")}");
@@ -168,18 +168,17 @@ public sealed class EmptyingFullDiskTests
             && HasProblem(cluster[0], HealthProblemKinds.SnapshotNeeded), "the third node needs a snapshot");
         FaultyFileSystem disk = cluster.FilesOf(2);
         disk.CapacityBytes -= disk.GetFreeBytes("/") - (2 * MiB);
-        await cluster[0].RunAsync("drop table big");
 
         await cluster.RestartAsync(2);
 
-        await UntilAsync(cluster, isKeptFull: false, () =>
+        await SqlCalls.UntilAsync(() =>
         {
-            // Another program takes what the node's log frees, for as long as the outdated replica is there.
-            long surplus = disk.GetFreeBytes("/") - (2 * MiB);
-            if (surplus > 0 && cluster[2].Node.Repair.Mover.RebuiltCount == 0 && StoredBytes(cluster[2]) > 10 * MiB)
-                disk.CapacityBytes -= surplus;
-            return Task.FromResult(cluster[2].Node.Repair.Mover.RebuiltCount > 0 && cluster[2].Node.Replicas.Any());
-        }, "the third node has a new replica");
+            // Another program takes what the node's log frees.
+            disk.CapacityBytes -= Math.Max(0, disk.GetFreeBytes("/") - (2 * MiB));
+            return Task.FromResult(
+                HasProblem(cluster[2], HealthProblemKinds.DiskLow) || HasProblem(cluster[2], HealthProblemKinds.DiskFull));
+        }, "the third node says that it lacks room");
+        disk.CapacityBytes += 500 * MiB;
         await SqlCalls.UntilAsync(() => Task.FromResult(!HasProblem(cluster[0], HealthProblemKinds.SnapshotNeeded)), "it has caught up");
         Assert.That((await cluster[2].Admin.VerifyAsync()).IsIntact);
     }

@@ -74,8 +74,7 @@ internal sealed class DiskHealth(NodeCore core, OpenReplicas replicas, ReplicaFa
         {
             yield return HealthProblem.Degraded(HealthProblemKinds.DiskLow, node,
                 $"{ProblemText.Replicas(behind, node, "has", "have")} no room to catch up: a snapshot needs {snapshot} of free space.",
-                "Free space on that node's volume, or enlarge it. The node deletes an outdated replica by itself if that makes enough room "
-                + "and the shard's other replicas are up.") with
+                "Free space on that node's volume, or enlarge it. Its outdated replica stays until the snapshot is complete.") with
             { Shards = behind };
         }
 

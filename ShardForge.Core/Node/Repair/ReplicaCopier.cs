@@ -35,9 +35,8 @@ internal sealed class ReplicaCopier(
     /// <param name="source">The node to copy from, which may be this one.</param>
     /// <param name="disk">The disk for the new files.</param>
     /// <param name="job">Shows the progress.</param>
-    /// <param name="outdatedBytes">The size of the replica's present files, if they may be deleted first to make room, or 0.</param>
     /// <exception cref="ShardForgeException">The source has no usable state, or the disk has no room. Nothing was changed.</exception>
-    public async Task RunAsync(IReplicaLog log, string source, Disk disk, BackgroundJob job, long outdatedBytes = 0)
+    public async Task RunAsync(IReplicaLog log, string source, Disk disk, BackgroundJob job)
     {
         string stage = Path.Combine(disk.TemporaryDirectory, $"{StagePrefix}{log.Replica}");
         ShardReplicaOptions options = optionsOf(log) with { Directory = stage };
@@ -46,7 +45,7 @@ internal sealed class ReplicaCopier(
         {
             _files.DeleteDirectory(stage);
             StagedCopy copy = core.IsThisNode(source) ? await CheckpointAsync(log, options, disk).ConfigureAwait(false)
-                : await FetchAsync(log, options, source, disk, job, outdatedBytes).ConfigureAwait(false);
+                : await FetchAsync(log, options, source, disk, job).ConfigureAwait(false);
             if (replicas.FindGroup(options.Shard) is { Status: { IsLeader: true, Members.Count: > 1 } } group)
                 await group.TransferLeadershipAsync(target: null, core.Stopping).ConfigureAwait(false);
             await hosting.ReplaceFilesAsync(options.Shard, log.Replica, () => InstallAsync(log, copy, stage, disk)).ConfigureAwait(false);
@@ -75,8 +74,7 @@ internal sealed class ReplicaCopier(
         }
     }
 
-    private async Task<StagedCopy> FetchAsync(
-        IReplicaLog log, ShardReplicaOptions options, string source, Disk disk, BackgroundJob job, long outdatedBytes)
+    private async Task<StagedCopy> FetchAsync(IReplicaLog log, ShardReplicaOptions options, string source, Disk disk, BackgroundJob job)
     {
         MetadataReader reader = new(
             await AskAsync(source, new(CopyRequestKind.BeginCopy, options.Shard.Value, log.CompactedIndex)).ConfigureAwait(false));
@@ -85,10 +83,7 @@ internal sealed class ReplicaCopier(
         long done = 0;
         try
         {
-            if (outdatedBytes > 0 && !core.Disks.HasRoomFor(disk, size))
-                await DiscardAsync(log, options.Shard, disk, size - outdatedBytes).ConfigureAwait(false);
-            else
-                RequireRoom(disk, size);
+            RequireRoom(disk, size);
             job.ShowProgress("bytes", () => (Volatile.Read(ref done), null));
             engine = await ShardReplica.OpenEngineAsync(options, generation: 1, core.Stopping).ConfigureAwait(false);
             StorageBatch batch = new();
@@ -110,18 +105,6 @@ internal sealed class ReplicaCopier(
             if (engine is not null)
                 await engine.CloseAsync().ConfigureAwait(false);
         }
-    }
-
-    // The source has just shown that it holds a whole state. The disk must also have room for writes afterwards, or nothing is gained.
-    private Task DiscardAsync(IReplicaLog log, ShardId shard, Disk disk, long growthBytes)
-    {
-        if (growthBytes + (2 * (disk.Reserve?.MarginBytes ?? 0)) > _files.GetFreeBytes(disk.Path))
-            throw Failed($"{disk.Path} has no room for the shard, even without the outdated replica.");
-        return hosting.ReplaceFilesAsync(shard, log.Replica, () =>
-        {
-            DiscardedReplica.Discard(_files, disk.DirectoryOf(log.Replica), log.Generation);
-            return Task.CompletedTask;
-        });
     }
 
     private static bool ReadPart(byte[] answer, StorageBatch batch)

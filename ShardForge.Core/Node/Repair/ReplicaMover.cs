@@ -14,18 +14,13 @@ namespace ShardForge.Node.Repair;
 /// open, with a corrupt file                another node                          follows, and leads only if no other can
 /// on a disk that fails or is not listed    its own files, or else another node   serves
 /// on a disk with much less room            its own files, or else another node   serves
-/// behind, and without room to catch up     its leader                            is deleted first
 /// </code>
 /// One replica is copied at a time. One that fails waits with a backoff, so that it does not hold up the others.
 /// </remarks>
 internal sealed class ReplicaMover(
-    NodeCore core, OpenReplicas replicas, ReplicaFaults faults, ReplicaFolders folders, ReplicaCopier copier, Router router,
-    Func<string, bool> hasSoundDisk)
+    NodeCore core, OpenReplicas replicas, ReplicaFaults faults, ReplicaFolders folders, ReplicaCopier copier, Router router)
 {
     public const string TaskName = "replica repair";
-
-    // The failed attempts to apply one entry after which a replica counts as stuck, which is about five seconds.
-    private const int StallsMax = 10;
 
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(200), TimeSpan.FromSeconds(30));
     private static readonly TimeSpan s_balanceInterval = TimeSpan.FromMinutes(5);
@@ -65,15 +60,6 @@ internal sealed class ReplicaMover(
         ICollection<ShardReplica> open = replicas.Shards;
         foreach (ShardReplica replica in open.Where(replica => replica.Handle.Damage is not null && faults.HasPeers(replica.Shard)))
             yield return new Move(replica.Shard, replica.Replica, PeersOf(replica.Shard));
-        foreach (ShardReplica replica in open.Where(IsStuckForRoom))
-        {
-            // While the replica is rebuilt, it does not vote. So all others must be able to serve the shard.
-            string[] peers = PeersOf(replica.Shard);
-            if (peers.Length >= 2 && Array.TrueForAll(peers, node => core.IsReachable(node) && hasSoundDisk(node))
-                && string.Equals(peers[0], router.GetLeader(replica.Shard), StringComparison.Ordinal))
-                yield return new Move(replica.Shard, replica.Replica, [peers[0]], replica.EngineStatistics?.DiskBytes ?? 0);
-        }
-
         if (core.Disks.All.Count == 1)
             yield break;
 
@@ -104,12 +90,6 @@ internal sealed class ReplicaMover(
         if (placed.Length == open.Count)
             Volatile.Write(ref _balancedAt, Stopwatch.GetTimestamp());
     }
-
-    // Such a replica never applies the drop or the deletes that would give it room. The halves of a split share their files.
-    private bool IsStuckForRoom(ShardReplica replica) =>
-        (replicas.FindGroup(replica.Shard)?.RefusedSnapshotBytes > 0 || !core.Directory.Log.HasRoom
-            || (core.Disks.NeedsSpace && replica.Stall.Count >= StallsMax))
-        && core.Config.ColdStorage is null && replica is { Fault: null, NeedsCleaning: false, EngineStatistics.DiskBytes: > 0 };
 
     private Move MoveOf(ShardReplica replica) => new(replica.Shard, replica.Replica, [core.NodeId, .. PeersOf(replica.Shard)]);
 
@@ -148,9 +128,6 @@ internal sealed class ReplicaMover(
             return;
         }
 
-        // An outdated replica that is still there has its own health problem.
-        if (move.OutdatedBytes > 0 && replicas.FindShard(move.Shard) is not null)
-            return;
         core.Logger.LogNotCopied(core.NodeId, move.Shard, failure);
         core.Tasks.NoteFailure(TaskName, $"The replica of shard {move.Shard.Value} could not be copied: {failure}");
     }
@@ -159,13 +136,12 @@ internal sealed class ReplicaMover(
     {
         if (core.Directory.Log.Replicas.FirstOrDefault(each => each.Replica == move.Replica) is not IReplicaLog log)
             return;
-        Disk disk = (move.OutdatedBytes > 0 ? core.Disks.Find(move.Replica) : core.Disks.Choose())
-            ?? throw new IOException("No disk of the node works.");
+        Disk disk = core.Disks.Choose() ?? throw new IOException("No disk of the node works.");
         bool isLocal = core.IsThisNode(source);
         await core.Tasks.RunAsync(isLocal ? "disk move" : "replica rebuild", $"from node {source} to {disk.Path}", move.Shard.Value,
             async job =>
             {
-                await copier.RunAsync(log, source, disk, job, move.OutdatedBytes).ConfigureAwait(false);
+                await copier.RunAsync(log, source, disk, job).ConfigureAwait(false);
                 return true;
             }).ConfigureAwait(false);
         Interlocked.Add(ref _rebuilt, isLocal ? 0 : 1);
@@ -189,8 +165,7 @@ internal sealed class ReplicaMover(
     }
 
     /// <summary>A replica that needs new files, with the nodes to copy from in the order of preference.</summary>
-    /// <remarks>It has outdated bytes if its files may be deleted first.</remarks>
-    private sealed record Move(ShardId Shard, ReplicaId Replica, string[] Sources, long OutdatedBytes = 0);
+    private sealed record Move(ShardId Shard, ReplicaId Replica, string[] Sources);
 
     private sealed record Attempts(int Count, long LastAt)
     {

@@ -75,7 +75,7 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
         {
             if (write.StagedEnd is { } end)
                 batch.DeleteRange(StagedKey.AllOf(record.Id).Start.Span, end);
-            if (request is { Step: WriteStep.Publish, Writes.Length: 1 } && record.Phase == StagedPhase.Committed)
+            if (request is { Step: WriteStep.Publish, Writes.Length: 1, Packed: null } && record.Phase == StagedPhase.Committed)
                 DeleteOutsideRanges(batch, record);
             batch.Put(record.RecordKey(), record.Encode());
             return;
