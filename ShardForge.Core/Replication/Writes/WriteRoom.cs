@@ -24,8 +24,8 @@ internal sealed class WriteRoom(ReplicaCore core, EngineStall stall, StagedTrans
     private ulong _deletedBefore;
 
     /// <summary>Whether a request should first await <see cref="PauseAsync"/>.</summary>
-    public bool MustPause(WriteRequest request) =>
-        request.Writes.Length > ManyKeys && Options.Disk is { IsNearlyOut: true } && DeletesUserData(request);
+    public bool MustPause(WriteRequest request) => request.Writes.Length + (RunOf(request)?.Count ?? 0) > ManyKeys
+        && Options.Disk is { IsNearlyOut: true } && DeletesUserData(request);
 
     /// <summary>Gives the flushes time to free the log. Once the log has taken the whole reserve, no flush would fit any more.</summary>
     public static Task PauseAsync(CancellationToken cancellationToken) => Task.Delay(s_flushWait, cancellationToken);
@@ -65,5 +65,20 @@ internal sealed class WriteRoom(ReplicaCore core, EngineStall stall, StagedTrans
     private bool DeletesUserData(WriteRequest request) => Options.Disk is { } disk
         && (request.IsStaging ? request.MayUseReserve : request.Step is WriteStep.Commit or WriteStep.Prewrite
             && Array.TrueForAll(request.Writes, static write => write.Value is not { IsEmpty: false }))
-        && Array.Exists(request.Writes, write => disk.IsUserData(write.Key.Span));
+        && HasUserKey(disk, request);
+
+    // A step of publishing has only its anchor among its writes.
+    private static PackedWrites? RunOf(WriteRequest request) => request.Step == WriteStep.Publish ? request.Packed : null;
+
+    private static bool HasUserKey(IReplicaDisk disk, WriteRequest request)
+    {
+        PackedWrites? run = RunOf(request);
+        for (int i = 0; run is not null && i < run.Count; i++)
+        {
+            if (disk.IsUserData(run.Read(i, out _)))
+                return true;
+        }
+
+        return Array.Exists(request.Writes, write => disk.IsUserData(write.Key.Span));
+    }
 }
