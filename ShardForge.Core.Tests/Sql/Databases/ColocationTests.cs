@@ -165,7 +165,7 @@ public sealed class ColocationTests
         Assert.That(
             ShardForge.Sql.Session.Databases.SpreadAdvice.For(
                 await node.Node.Sql.Catalogs.ReadLatestAsync(node.Node.Client, default), "Shop", "n1"),
-            gains ? Does.Contain("`alter database \"Shop\" colocation by_parent`")
+            gains ? Does.Contain("`alter database \"Shop\" colocation by_parent`").And.Contain("no longer rise in the order of inserts")
                 : (NUnit.Framework.Constraints.IResolveConstraint)Is.Null);
     }
 
