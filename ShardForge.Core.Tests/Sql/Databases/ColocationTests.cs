@@ -118,6 +118,10 @@ public sealed class ColocationTests
 
         Assert.That((await node.HomeAsync("a")).Home == (await node.HomeAsync("large")).Home, Is.EqualTo(isOfOlderVersion));
         await node.Admin.FinishUpgradeAsync();
+        await node.RunInAsync("a", """
+            create function refuse() returns event_trigger language plpgsql as $$ begin raise exception 'frozen'; end $$;
+            create event trigger frozen on ddl_command_start execute function refuse()
+            """);
         await node.RunInAsync("large", "insert into t (v) select gen_random_uuid() from generate_series(1, 30000)");
         await SqlCalls.UntilAsync(async () => (await node.HomeAsync("large")).Shards.Count > 1, "the split");
         foreach (string name in small)

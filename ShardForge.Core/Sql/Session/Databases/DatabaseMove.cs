@@ -29,6 +29,9 @@ internal sealed class DatabaseMove(SqlSession session, DdlContext context)
     {
         using SqlSession mover = new(engine);
         await RunAsync(mover, SqlParser.Parse("SET lock_timeout = '1s'")[0], cancellationToken).ConfigureAwait(false);
+
+        // The steps are nobody's DDL. An event trigger that forbids DDL or rewrites would fail each attempt, for ever.
+        await RunAsync(mover, SqlParser.Parse("SET session_replication_role = replica")[0], cancellationToken).ConfigureAwait(false);
         await RunAsync(mover, StepTo(to), cancellationToken).ConfigureAwait(false);
         await MoveContentsAsync(mover, cancellationToken).ConfigureAwait(false);
 
