@@ -144,8 +144,12 @@ internal static class Calibration
         Process Start(int index)
         {
             string[] arguments = [typeof(Calibration).Assembly.Location, NodeCommand, $"{index}", list, $"{folder.FullName}/{index}"];
-            ProcessStartInfo start =
-                new(Environment.ProcessPath!, arguments) { RedirectStandardInput = true, RedirectStandardOutput = true };
+            ProcessStartInfo start = new(Environment.ProcessPath!, arguments)
+            {
+                UseShellExecute = false,
+                RedirectStandardInput = true,
+                RedirectStandardOutput = true,
+            };
 
             // With one CPU, as in the model, no thread spins. Tiered compilation would need minutes to warm up.
             start.Environment["DOTNET_PROCESSOR_COUNT"] = "1";

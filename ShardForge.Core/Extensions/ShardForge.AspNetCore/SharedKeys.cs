@@ -26,8 +26,10 @@ internal sealed class SharedKeys(IServiceProvider services)
     /// <summary>Starts a loop that inherits neither the transaction nor the leadership of the call that happens to be first.</summary>
     public static Task StartLoop(Func<Task> loop)
     {
-        using AsyncFlowControl? flow = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
-        return Task.Run(loop, CancellationToken.None);
+        Task running;
+        using (ExecutionContext.IsFlowSuppressed() ? (AsyncFlowControl?)null : ExecutionContext.SuppressFlow())
+            running = Task.Run(loop, CancellationToken.None);
+        return running;
     }
 
     public byte[] KeyOf(string path) => Encoding.UTF8.GetBytes(_root + path);

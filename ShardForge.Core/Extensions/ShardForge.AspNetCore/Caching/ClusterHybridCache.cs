@@ -187,7 +187,8 @@ internal sealed partial class ClusterHybridCache : HybridCache, IAsyncDisposable
                 return (stored, null);
             }
 
-            return (flags & (HybridCacheEntryFlags.DisableDistributedCacheWrite | HybridCacheEntryFlags.DisableUnderlyingData)) != 0
+            return (flags & (HybridCacheEntryFlags.DisableDistributedCacheWrite | HybridCacheEntryFlags.DisableUnderlyingData))
+                != HybridCacheEntryFlags.None
                 ? default : (null, await _store.ReadAsync(tags, at: null, cancellationToken).ConfigureAwait(false));
         }
         catch (ShardForgeException error)

@@ -45,7 +45,9 @@ internal sealed class ClientResults(Backplane backplane, IReadOnlyList<IHubProto
                 throw new IOException($"Connection '{connectionId}' disconnected.");
             (string protocol, byte[] bytes) = result.Single();
             ReadOnlySequence<byte> input = new(bytes);
-            protocols.First(each => each.Name == protocol).TryParseMessage(ref input, new ResultBinder(typeof(T)), out HubMessage? message);
+            if (!protocols.First(each => each.Name == protocol)
+                .TryParseMessage(ref input, new ResultBinder(typeof(T)), out HubMessage? message))
+                throw new HubException($"The result of connection '{connectionId}' is incomplete.");
             return message is CompletionMessage { Error: null } completion ? (T)completion.Result!
                 : throw new HubException((message as CompletionMessage)?.Error);
         }
