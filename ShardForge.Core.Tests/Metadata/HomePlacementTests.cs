@@ -66,6 +66,18 @@ public sealed class HomePlacementTests
         Assert.That(_homes.SelectMany(home => LeadersOf(home.Slots)).Distinct().Count(), Is.EqualTo(nodes));
     }
 
+    [Test]
+    public void Three_nodes_share_a_home_of_several_shards_that_fills_its_leader()
+    {
+        SlotRange home = SlotRange.Part(1, 4) with { Last = SlotRange.All.Last };
+        _homes = [(home, 1_000)];
+        Settle();
+        string leader = LeadersOf(home).Single();
+        _cpu = node => node == leader ? 0.75 : 0.1;
+        Settle();
+        Assert.That(LeadersOf(home), Has.Length.GreaterThan(1));
+    }
+
     [TestCase(true)]
     [TestCase(false)]
     public void The_shards_of_a_home_stay_together_until_their_nodes_run_short(bool ofCpu)

@@ -104,10 +104,10 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
         || shard.Group.Replicas.Count > Placement.FactorOf(shard.Slots, State.ReplicationFactor, layout.Hosts.Count, State.FeatureLevel);
 
     /// <summary>Returns the commands that let the homes which have outgrown their nodes leave them for good.</summary>
-    public ReleaseShardCommand[] PlanReleases() => !layout.FollowsLoad ? [] :
+    public ReleaseShardCommand[] PlanReleases() => State.FeatureLevel < FeatureLevels.PlacementByLoad ? [] :
     [
         .. layout.All.Where(home => home.Shards.Length > 1
-                ? FillsItsLeader(home) || LacksDisk(home)
+                ? FillsItsLeader(home) || (layout.FollowsLoad && LacksDisk(home))
                 : layout.Hosts.Count >= NodesToSpread && FillsItsLeader(home) && IsAlone(home) && layout.Load.IsPlaced(home.Slots))
             .SelectMany(static home => home.Shards).Where(static shard => !shard.IsReleased)
             .Select(static shard => new ReleaseShardCommand(shard.Shard)),
