@@ -386,11 +386,12 @@ public sealed class ReplicationTests
     }
 
     [Test]
-    public async Task Only_several_changes_of_published_tables_write_a_journal()
+    public async Task An_autocommit_statement_writes_a_journal_only_for_several_changes_of_published_tables()
     {
         await _node.ExecuteAsync(Items + "; create table other (id int primary key); create publication p for table t");
         Timestamp start = (await _node.Cluster.GetFeedPositionAsync()).Timestamp;
-        await _node.ExecuteAsync("insert into other values (1), (2); delete from other; delete from t where id = 1");
+        await _node.ExecuteAsync("insert into other values (1), (2); delete from other");
+        await _node.ExecuteAsync("delete from t where id = 1");
         Assert.That(await CountAsync(), Is.Zero);
         await _node.ExecuteAsync("delete from t");
         Assert.That(await CountAsync(), Is.EqualTo(1));
