@@ -39,9 +39,11 @@ public sealed class QuietFailureTests
         TaskCompletionSource cancelled = new();
         MemoryStore store = new()
         {
-            Writing = async (_, bytes) =>
+            Writing = async (name, bytes) =>
             {
-                await cancelled.Task;
+                // The chain is claimed before its backup begins.
+                if (!name.Contains("/claims/", StringComparison.Ordinal))
+                    await cancelled.Task;
                 return bytes;
             },
         };
