@@ -18,12 +18,12 @@ internal static class Administrator
     public static Task SplitAsync(Nemesis nemesis) => CommandAsync(nemesis, "splits a shard", (db, dice) =>
         db.GetStatus().Shards is var shards && shards.Count >= Math.Max(ShardsMax, nemesis.World.Plan.Shards + 3)
             ? Task.CompletedTask : dice.Below(6) switch
-        {
-            0 => db.SplitShardAsync(dice.Letters(4)),
-            1 => db.SplitShardAsync(dice.Below(shards.Count + 2), firstSlot: dice.Below(Slot.Count)),
-            2 or 3 => SplitHomeAsync(db, dice),
-            _ => db.SplitShardAsync(dice.Pick(shards).ShardId),
-        });
+            {
+                0 => db.SplitShardAsync(dice.Letters(4)),
+                1 => db.SplitShardAsync(dice.Below(shards.Count + 2), firstSlot: dice.Below(Slot.Count)),
+                2 or 3 => SplitHomeAsync(db, dice),
+                _ => db.SplitShardAsync(dice.Pick(shards).ShardId),
+            });
 
     public static Task CompactAsync(Nemesis nemesis) =>
         CommandAsync(nemesis, "compacts its replicas", static (db, _) => db.Admin.CompactAsync());
