@@ -81,7 +81,7 @@ public sealed class StoredFeatureTests
             });
         await using MixedCluster cluster = stored;
         await cluster.RestartAsync(Node, Build.Present);
-        Assert.That(await AskAsync(cluster, Node), Is.EqualTo(released));
+        Assert.That(await AskAsync(cluster, Node), Is.EqualTo(WithoutTemplates(released)));
         Assert.That(await cluster[Node].AskAsync<long>("cold"), Is.Positive);
         await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 7, Problems: [] }, "is healthy at level 7");
         if (release.IsAtLeast("0.4.0"))
@@ -156,9 +156,13 @@ public sealed class StoredFeatureTests
         });
         await using MixedCluster source = stored, target = await MixedCluster.StartAsync(("new", Build.Present));
         await target["new"].AskAsync<long>($"restore {source.DirectoryOf("store")}");
-        Assert.That(await AskAsync(target, "new"), Is.EqualTo(released));
+        Assert.That(await AskAsync(target, "new"), Is.EqualTo(WithoutTemplates(released)));
         await UseAsync(target["new"]);
     }
+
+    // The empty templates store no home. They show the one that their cluster would give them.
+    private static string WithoutTemplates(string answers) => string.Join('\n', answers.Split('\n').Where(static line =>
+        !line.StartsWith("template0: ", StringComparison.Ordinal) && !line.StartsWith("template1: ", StringComparison.Ordinal)));
 
     private static async Task CreateAsync(DriverProcess node, Build release)
     {
@@ -186,7 +190,7 @@ public sealed class StoredFeatureTests
             answers.AddRange(await Level5Features.AskAsync(cluster, node));
         if (await Level6Features.ExistAsync(main))
             answers.AddRange(await Level6Features.AskAsync(port));
-        return string.Join('\n', answers);
+        return WithoutTemplates(string.Join('\n', answers));
     }
 
     private static async Task UseAsync(DriverProcess node)
