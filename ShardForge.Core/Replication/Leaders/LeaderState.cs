@@ -290,9 +290,9 @@ internal sealed class LeaderState(
     /// <summary>
     /// Returns a waiter for all writes registered on a key, which a plain get must await (R08), or null if there are none.
     /// </summary>
-    public ReadWaiter? WaitForKeyLocked(ReadOnlySpan<byte> key)
+    /// <remarks>If <paramref name="waiter"/> is given, they are added to what it waits for.</remarks>
+    public ReadWaiter? WaitForKeyLocked(ReadOnlySpan<byte> key, ReadWaiter? waiter = null)
     {
-        ReadWaiter? waiter = null;
         foreach (RegisteredWrite write in _latches.On(key))
             Await(ref waiter, write);
         return waiter;

@@ -222,6 +222,9 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcom
     /// <summary>For a step without a commit timestamp of its own: the response to send once it is applied.</summary>
     public ShardResponse? Answer { get; set; }
 
+    /// <summary>Whether it is known that no row lock concerns the write. One that is granted later waits for the write (R59).</summary>
+    public bool PassesRowLocks { get; set; }
+
     /// <summary>Whether the write has ended and left all latch queues.</summary>
     public bool IsRemoved { get; set; }
 

@@ -193,6 +193,36 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
     }
 
+    /// <summary>Whether one seek proves that a range has no version, no lock and no staged write but one open transaction's.</summary>
+    public bool IsEmpty(ShardShape shape, KeyRange range, OperationId own)
+    {
+        if (!TryEnterEngine(out EngineHandle? engine))
+            return false;
+        try
+        {
+            // Check for locks before reading the engine; see ReplicaLocks.
+            foreach (StagedTransaction each in locks.Staged.All)
+            {
+                if ((each.Id != own || each.Phase != StagedPhase.Open) && each.Overlaps(range))
+                    return false;
+            }
+
+            if (locks.Ordered.HasAny(range))
+                return false;
+            using DeferredReads.Pass pass = DeferredReads.Try(engine.Engine);
+            using IStorageIterator versions = engine.Engine.Scan(MvccKey.VersionRange(range));
+            return !versions.MoveNext() && !pass.HasMissed && Core.Shape == shape;
+        }
+        catch (Exception error) when (error is InvalidDataException or CorruptionException or IOException)
+        {
+            return false;       // the read of a single key meets the error again, if it is concerned
+        }
+        finally
+        {
+            engine.Exit();
+        }
+    }
+
     private bool MayRead(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch) =>
         Core.Fault is null && key.Length <= Options.Limits.KeyBytesMax && epoch <= shape.Epoch && shape.Contains(key);
 

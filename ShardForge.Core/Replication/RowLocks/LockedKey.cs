@@ -113,7 +113,15 @@ internal sealed class RowLockOwner(OperationId id)
     /// <summary>The highest number of a lock request. A release with a lower number has been overtaken by it.</summary>
     public int LastLockNumber { get; set; }
 
-    public List<RowLockGrant> Grants { get; } = new(2);
+    public List<RowLockGrant> Grants { get; } = [];
+
+    /// <summary>The new keys that the owner holds without a grant, among some that it has held in that way before.</summary>
+    public List<byte[]>? NewKeys { get; set; }
+
+    /// <summary>The number of new keys that the owner holds without a grant.</summary>
+    public int NewKeyCount { get; set; }
+
+    public bool HasLocks => Grants.Count > 0 || NewKeyCount > 0;
 
     /// <summary>The grants that stand for staged writes, each with its level without them and the write's sequence number.</summary>
     public List<(RowLockGrant Grant, RowLockLevel Without, ulong Sequence)>? Imposed { get; set; }

@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
@@ -11,6 +12,9 @@ namespace ShardForge.Replication.RowLocks;
 internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedRowLocks staged) : ReplicaPart(core)
 {
     private const int AnswerBytesMax = 4 * 1024 * 1024, VersionsWalkedMax = 256;
+
+    // From this many keys on, one seek costs less than their point reads, and they would raise many buckets of the timestamp cache.
+    private const int RunKeysMin = 32;
 
     /// <summary>Whether a write has to wait for <see cref="PrepareWriteAsync"/> before it can be checked against the locks.</summary>
     public bool IsUnknownFor(WriteRequest write) =>
@@ -226,12 +230,20 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
         LeaderState leader, RowLockTable table, RowLockRequest request, RowLockResult[] results, CancellationToken cancellationToken)
     {
         Timestamp at = Timestamp.Later(request.Start, Timestamps.LastKnown);
+        if (!await WaitForWritesAsync(leader, request, results, blocked: null, at).WaitAsync(cancellationToken).ConfigureAwait(false))
+            return NotLeader();
+        List<byte[]>? emptyIndexes = results.Length < RunKeysMin ? null : FindEmptyIndexes(table.Shape, request);
         List<RowLockItem>? unwanted = null;
         long bytes = 0;
         for (int i = 0; i < results.Length && bytes < AnswerBytesMax; i++)
         {
             RowLockItem item = request.Items[i];
             (bool isBlocked, RowLockOutcome outcome) = (results[i].IsBlocked, results[i].Outcome);
+            if (!isBlocked && item.Keep == RowLockKeep.IfAbsent && emptyIndexes is not null && IndexOfHead(emptyIndexes, item.Key) >= 0)
+            {
+                results[i] = new RowLockResult(RowLockOutcome.Absent);
+                continue;
+            }
 
             // What a blocked KEY SHARE does next depends on the newest version (R45).
             bool needsVersion = request.Step == RowLockStep.Try && item.Level.Mode == RowLockMode.KeyShare;
@@ -245,16 +257,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
                 continue;
             }
 
-            ReadWaiter? waiter;
-            lock (Core.Gate)
-            {
-                if (leader.IsLost)
-                    return NotLeader();
-                leader.KeyReadTimestampCache.Raise(item.Key, at);
-                waiter = leader.WaitForKeyLocked(item.Key);
-            }
-
-            if (waiter is not null && !await waiter.Task.WaitAsync(cancellationToken).ConfigureAwait(false))
+            if (isBlocked && !await WaitForWritesAsync(leader, request, results, i, at).WaitAsync(cancellationToken).ConfigureAwait(false))
                 return NotLeader();
             RowLockOutcome? blocked = null;
             if (!isBlocked && staged.Check(table, request, item, out blocked) is { } failure)
@@ -280,6 +283,69 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
         if (unwanted is not null)
             table.Lower(request, unwanted);
         return null;
+    }
+
+    /// <summary>Records a read of all granted keys, or of one that is blocked, and waits for the writes registered on them.</summary>
+    /// <returns>False if the leadership is lost.</returns>
+    private Task<bool> WaitForWritesAsync(LeaderState leader, RowLockRequest request, RowLockResult[] results, int? blocked, Timestamp at)
+    {
+        ReadWaiter? waiter = null;
+        bool isRun = blocked is null && results.Length >= RunKeysMin;
+        lock (Core.Gate)
+        {
+            if (leader.IsLost)
+                return Task.FromResult(false);
+            if (isRun)
+                leader.HighestRead = Timestamp.Later(leader.HighestRead, at);
+            for (int i = blocked ?? 0; i <= (blocked ?? results.Length - 1) && !(isRun && leader.IsIdle); i++)
+            {
+                if (blocked is null && results[i].IsBlocked)
+                    continue;
+                if (!isRun)
+                    leader.KeyReadTimestampCache.Raise(request.Items[i].Key, at);
+                waiter = leader.WaitForKeyLocked(request.Items[i].Key, waiter);
+            }
+        }
+
+        return waiter?.Task ?? Task.FromResult(true);
+    }
+
+    /// <summary>Returns the heads of the indexes that have nothing between the lowest and the highest new key of a request.</summary>
+    /// <remarks>That is the rule for a serial number or a time. Keys that fall among others are read one by one.</remarks>
+    private List<byte[]> FindEmptyIndexes(ShardShape shape, RowLockRequest request)
+    {
+        List<byte[]> heads = [];
+        List<(byte[] Lowest, byte[] Highest, int Count)> runs = [];
+        foreach ((byte[] key, _, RowLockKeep keep) in request.Items)
+        {
+            if (keep != RowLockKeep.IfAbsent)
+                continue;
+            if (IndexOfHead(heads, key) is >= 0 and int at)
+            {
+                ref (byte[] Lowest, byte[] Highest, int Count) run = ref CollectionsMarshal.AsSpan(runs)[at];
+                run.Count++;
+                if (key.AsSpan().SequenceCompareTo(run.Highest) > 0)
+                    run.Highest = key;
+                else if (key.AsSpan().SequenceCompareTo(run.Lowest) < 0)
+                    run.Lowest = key;
+            }
+            else if (IndexBuckets.HeadOf(key) is { IsEmpty: false } head)
+            {
+                heads.Add(head.ToArray());
+                runs.Add((key, key, 1));
+            }
+        }
+
+        return [.. heads.Where((_, i) => 2 * runs[i].Count >= RunKeysMin
+            && reads.IsEmpty(shape, KeyRange.Between(runs[i].Lowest, (byte[])[.. runs[i].Highest, 0]), request.Transaction))];
+    }
+
+    private static int IndexOfHead(List<byte[]> heads, ReadOnlySpan<byte> key)
+    {
+        int at = heads.Count - 1;
+        while (at >= 0 && !key.StartsWith(heads[at]))
+            at--;
+        return at;
     }
 
     /// <summary>Decides whether a blocked request reads its row, to find out that it need not wait for the present holder (R45).</summary>

@@ -7,6 +7,8 @@ namespace ShardForge.Replication.RowLocks;
 /// <remarks>
 /// The order of grants is PostgreSQL's. A request that no holder conflicts with is granted at once, even past those that wait. The others
 /// are served in order of arrival, except that a holder who wants a stronger mode does not queue behind anybody.
+/// <para>Nobody else asks for most new keys. Such a key therefore only points to its owner, and gets a <see cref="LockedKey"/> with a grant
+/// and a queue when a second request comes to it (<see cref="FindLocked"/>).</para>
 /// <para>There is no timer. If a request conflicts with a holder that has been silent for <paramref name="ownerLife"/>, the nodes are
 /// asked whether it is still open (R102).</para>
 /// </remarks>
@@ -25,7 +27,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     private long? _recalledAt;
 
     private readonly Lock _gate = new();
-    private readonly Dictionary<byte[], LockedKey> _keys = new(KeyComparer.Instance);
+
+    // A value is a LockedKey, or the RowLockOwner that holds a new key as its writer.
+    private readonly Dictionary<byte[], object> _keys = new(KeyComparer.Instance);
     private readonly Dictionary<OperationId, RowLockOwner> _owners = [];
     private long _sweptAt = timeProvider.GetTimestamp();
     private long _lastGrant, _lowerCount;
@@ -69,14 +73,23 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             RowLockOwner owner = HearLocked(request.Transaction);
             owner.Start = request.Start;
             owner.LastLockNumber = Math.Max(owner.LastLockNumber, request.Number);
+            TrimNewKeysLocked(owner);
             for (int i = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
             {
                 RowLockItem item = request.Items[i];
+                if (item.Level == RowLockLevel.Writer && request.Step != RowLockStep.Peek && _keys.TryAdd(item.Key, owner))
+                {
+                    (owner.NewKeys ??= new(results.Length)).Add(item.Key);
+                    owner.NewKeyCount++;
+                    results[i] = new RowLockResult(RowLockOutcome.Postponed);
+                    continue;
+                }
+
                 if (IsBlockedLocked(item.Key, owner.Id, item.Level)
                     || (request.Step == RowLockStep.Wait && owner.Waiter?.Key.Key.AsSpan().SequenceEqual(item.Key) == true))
                 {
                     if (item.Level.Mode == RowLockMode.KeyShare
-                        && _keys[item.Key].FindConflict(owner.Id, item.Level) is { Level.FollowsUpdate: true })
+                        && FindLocked(item.Key)!.FindConflict(owner.Id, item.Level) is { Level.FollowsUpdate: true })
                     {
                         results[i] = new RowLockResult(RowLockOutcome.BlockedOnLaterVersion);
                     }
@@ -89,6 +102,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                     GrantLocked(FindOrAddLocked(item.Key), owner, item.Level);
             }
 
+            Volatile.Write(ref _count, _keys.Count);
             ForgetIfIdleLocked(owner);
         }
     }
@@ -102,11 +116,14 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             if (_keys.Count - StandingCount > ListedKeysMax)
                 return null;
-            return [.. _keys.Values.Where(key => key.Key.AsSpan().StartsWith(request.ListedPrefix)
-                && key.FindConflict(request.Transaction, level) is { } conflict && !IsSilent(conflict.Owner, now)
-                && conflict.Owner != _standing
-                && !(level.Mode == RowLockMode.KeyShare && conflict.Level.FollowsUpdate)).Select(static key => key.Key)];
+            return [.. _keys.Where(each => each.Key.AsSpan().StartsWith(request.ListedPrefix) && FindBlocker(each.Value) is { } blocker
+                && blocker != _standing && !IsSilent(blocker, now)).Select(static each => each.Key)];
         }
+
+        RowLockOwner? FindBlocker(object held) => held is RowLockOwner writer
+            ? (writer.Id != request.Transaction && level.ConflictsWith(RowLockLevel.Writer) ? writer : null)
+            : ((LockedKey)held).FindConflict(request.Transaction, level) is { } conflict
+                && !(level.Mode == RowLockMode.KeyShare && conflict.Level.FollowsUpdate) ? conflict.Owner : null;
     }
 
     /// <summary>Joins the queue of a key, or finds the position that the transaction has there.</summary>
@@ -123,8 +140,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 DequeueLocked(owner, ref woken);
             if (owner.Waiter is null && number >= owner.NumberMin && !_isLost && IsBlockedLocked(key, transaction, level))
             {
-                owner.Waiter = new RowLockWaiter(_keys[key], owner) { Item = item, Woken = new(continuations), LastGrant = _lastGrant };
-                (_keys[key].Waiters ??= []).Add(owner.Waiter);
+                LockedKey locked = FindLocked(key)!;
+                owner.Waiter = new RowLockWaiter(locked, owner) { Item = item, Woken = new(continuations), LastGrant = _lastGrant };
+                (locked.Waiters ??= []).Add(owner.Waiter);
             }
 
             owner.Waiter?.Item = item;
@@ -165,11 +183,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             DequeueLocked(owner, ref woken);
             foreach (RowLockItem item in items)
             {
-                if (_keys.TryGetValue(item.Key, out LockedKey? key) && key.FindGrant(owner.Id) is { } grant
-                    && grant.Level.Allows(item.Held))
-                {
+                if (FindLocked(item.Key)?.FindGrant(owner.Id) is { } grant && grant.Level.Allows(item.Held))
                     LowerLocked(grant, item.Held, ref woken);
-                }
             }
 
             while (owner.Grants is [.., { Level.IsNone: true }])
@@ -217,10 +232,12 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             if (!_owners.TryGetValue(transaction, out RowLockOwner? owner))
                 return;
+            Dictionary<byte[], object>.AlternateLookup<ReadOnlySpan<byte>> keys = _keys.GetAlternateLookup<ReadOnlySpan<byte>>();
             foreach (KeyWrite write in staged)
             {
-                if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(write.Key.Span, out LockedKey? locked)
-                    || locked.FindGrant(transaction) is not { } grant)
+                if (keys.TryGetValue(write.Key.Span, out object? held) && held == owner && keys.Remove(write.Key.Span))
+                    owner.NewKeyCount--;
+                if (held is not LockedKey locked || locked.FindGrant(transaction) is not { } grant)
                     continue;
                 if (locked.Waiters is [_, ..])
                     (owner.Imposed ??= []).Add((grant, default, sequenceOf(write)));
@@ -228,6 +245,8 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                     LowerLocked(grant, default, ref woken);
             }
             owner.Grants.RemoveAll(static grant => grant.Level.IsNone);
+            TrimNewKeysLocked(owner);
+            Volatile.Write(ref _count, _keys.Count);
         }
         Wake(woken);
     }
@@ -263,11 +282,13 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     {
         lock (_gate)
         {
-            int left = _owners.GetValueOrDefault(prewrite.Id)?.Grants.Count(static grant => !grant.Level.IsNone) ?? 0;
+            RowLockOwner? owner = _owners.GetValueOrDefault(prewrite.Id);
+            int left = owner is null ? 0 : owner.NewKeyCount + owner.Grants.Count(static grant => !grant.Level.IsNone);
             for (int i = 0; i < prewrite.Writes.Length && left > 0; i++)
             {
-                if (_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(prewrite.Writes[i].Key.Span, out LockedKey? key)
-                    && key.FindGrant(prewrite.Id) is { } grant && (key.Waiters is [_, ..] || grant.Level.Mode == RowLockMode.None))
+                if (_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(prewrite.Writes[i].Key.Span, out object? held)
+                    && (held == owner || (held is LockedKey key && key.FindGrant(prewrite.Id) is { } grant
+                        && (key.Waiters is [_, ..] || grant.Level.Mode == RowLockMode.None))))
                 {
                     left--;
                 }
@@ -290,7 +311,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             foreach ((byte[] key, RowLockLevel level, _) in HasOthersLocked(request.Transaction) ? request.Items : [])
             {
-                if (level == RowLockLevel.Writer && _keys.TryGetValue(key, out LockedKey? locked)
+                if (level == RowLockLevel.Writer && _keys.GetValueOrDefault(key) is LockedKey locked
                     && locked.FindConflict(request.Transaction, new(RowLockMode.Share)) is { Level.Writes: false } grant)
                 {
                     (holders ??= []).Add(grant.Owner.Id);
@@ -314,7 +335,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             foreach (ReportedRowLock held in locks.Where(static each => each is { WaitingSince.IsZero: true, Level.Writes: true }))
             {
-                if (_keys.GetValueOrDefault(held.Key) is not { } key
+                if (_keys.GetValueOrDefault(held.Key) is not LockedKey key
                     || key.FindGrant(held.Transaction) is not { Level: { IsExclusive: true, Writes: false } } grant)
                 {
                     continue;
@@ -336,7 +357,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         lock (_gate)
         {
             if (!_recall.IsCompleted || (_recalledAt is { } at && timeProvider.GetElapsedTime(at) < s_standingPause)
-                || !_keys.TryGetValue(key, out LockedKey? locked) || locked.FindGrant(transaction)?.Level != s_keyShare
+                || _keys.GetValueOrDefault(key) is not LockedKey locked || locked.FindGrant(transaction)?.Level != s_keyShare
                 || locked.Waiters is [_, ..] || (StandingCount >= StandingMax && locked.FindGrant(_standing.Id) is null))
             {
                 return false;
@@ -358,7 +379,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             foreach ((byte[] key, RowLockLevel level, _) in request.Items)
             {
-                if (level.ConflictsWith(s_keyShare) && _keys.GetValueOrDefault(key)?.FindGrant(_standing.Id) is not null)
+                if (level.ConflictsWith(s_keyShare) && (_keys.GetValueOrDefault(key) as LockedKey)?.FindGrant(_standing.Id) is not null)
                     return _recall.IsCompleted ? _recall = CollectStandingAsync(collect) : _recall;
             }
 
@@ -391,7 +412,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     {
         foreach (ReportedRowLock held in locks.Where(static each => each.WaitingSince.IsZero && each.Level.Covers(s_keyShare)))
         {
-            if (_keys.TryGetValue(held.Key, out LockedKey? key) && key.FindGrant(_standing.Id) is not null)
+            if (_keys.GetValueOrDefault(held.Key) is LockedKey key && key.FindGrant(_standing.Id) is not null)
                 GrantLocked(key, HearLocked(held.Transaction), s_keyShare);
         }
     }
@@ -436,7 +457,14 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     public RowLockLevel LevelOf(OperationId transaction, byte[] key)
     {
         lock (_gate)
-            return _keys.GetValueOrDefault(key)?.FindGrant(transaction)?.Level ?? default;
+            return FindLocked(key)?.FindGrant(transaction)?.Level ?? default;
+    }
+
+    /// <summary>Whether <see cref="FindHolder"/> has nothing to find or to mark, because all locks are the writer's, on new keys.</summary>
+    public bool HasOnlyNewKeysOf(OperationId writer)
+    {
+        lock (_gate)
+            return _owners.GetValueOrDefault(writer)?.NewKeyCount == _keys.Count;
     }
 
     /// <summary>
@@ -447,8 +475,11 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     {
         lock (_gate)
         {
-            if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out LockedKey? locked))
+            if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out object? held))
                 return null;
+            if (held is RowLockOwner only)
+                return only.Id == writer ? null : only.Id;
+            LockedKey locked = (LockedKey)held;
             if (locked.FindGrant(writer) is { } own && own.Level.Allows(RowLockLevel.Writer))
             {
                 own.IsCommitting = true;
@@ -484,7 +515,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         }
     }
 
-    private bool IsBlockedLocked(byte[] key, OperationId owner, RowLockLevel level) => _keys.TryGetValue(key, out LockedKey? locked)
+    private bool IsBlockedLocked(byte[] key, OperationId owner, RowLockLevel level) => FindLocked(key) is { } locked
         && ((locked.FindGrant(owner)?.Level.Covers(level) != true && locked.FindConflict(owner, level) is not null)
             || (level.Mode == RowLockMode.Share && locked.QueuesShare(owner)));
 
@@ -512,7 +543,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             for (int i = 0, count = HasOthersLocked(request.Transaction) ? request.Items.Count : 0; i < count; i++)
             {
                 (byte[] key, RowLockLevel level, _) = request.Items[i];
-                if (_keys.GetValueOrDefault(key)?.FindConflict(request.Transaction, level) is { } held && IsSilent(held.Owner, now))
+                if (FindLocked(key)?.FindConflict(request.Transaction, level) is { } held && IsSilent(held.Owner, now))
                     return StartReviewLocked(now);
             }
 
@@ -534,7 +565,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 .Where(owner => timeProvider.GetElapsedTime(owner.HeardAt, now) > 12 * ownerLife && IsSilent(owner, now)).ToArray())
             {
                 owner.NumberMin = 0;
-                if (owner.Grants.Count > 0)
+                if (owner.HasLocks)
                     _ = StartReviewLocked(now);
                 else
                     ReleaseLocked(owner, ref woken);
@@ -545,7 +576,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     }
 
     private Task StartReviewLocked(long now) => !_review.IsCompleted ? _review
-        : _review = ReviewAsync([.. _owners.Values.Where(owner => owner.Grants.Count > 0 && IsSilent(owner, now))]);
+        : _review = ReviewAsync([.. _owners.Values.Where(owner => owner.HasLocks && IsSilent(owner, now))]);
 
     private async Task ReviewAsync(RowLockOwner[] silent)
     {
@@ -570,13 +601,42 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
     private void ForgetIfIdleLocked(RowLockOwner owner)
     {
-        if (owner is { Grants.Count: 0, Waiter: null, NumberMin: 0 })
+        if (owner is { HasLocks: false, Waiter: null, NumberMin: 0 })
             _owners.Remove(owner.Id);
+    }
+
+    /// <summary>Returns a key with its holders, or null if it is free. The lock of a new key becomes a grant here.</summary>
+    private LockedKey? FindLocked(byte[] key)
+    {
+        if (!_keys.TryGetValue(key, out object? held) || held is not RowLockOwner writer)
+            return (LockedKey?)held;
+        LockedKey locked = new(key);
+        _keys[key] = locked;
+        writer.NewKeyCount--;
+        GrantLocked(locked, writer, RowLockLevel.Writer);
+        return locked;
+    }
+
+    // The list keeps the keys that were released or have become grants, until those are the majority.
+    private void TrimNewKeysLocked(RowLockOwner owner)
+    {
+        if (owner.NewKeys is not { } keys || keys.Count <= 2 * owner.NewKeyCount)
+            return;
+        int kept = 0;
+        for (int i = 0; i < keys.Count && owner.NewKeyCount > 0; i++)
+        {
+            if (_keys.GetValueOrDefault(keys[i]) == owner)
+                keys[kept++] = keys[i];
+        }
+
+        keys.RemoveRange(kept, keys.Count - kept);
+        if (kept > owner.NewKeyCount)
+            owner.NewKeys = [.. keys.Distinct(KeyComparer.Instance)];
     }
 
     private LockedKey FindOrAddLocked(byte[] key)
     {
-        if (!_keys.TryGetValue(key, out LockedKey? locked))
+        if (FindLocked(key) is not { } locked)
             _keys.Add(key, locked = new LockedKey(key));
         Volatile.Write(ref _count, _keys.Count);
         return locked;
@@ -604,8 +664,20 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 LowerLocked(grant, default, ref woken);
         }
 
+        // Most listed keys are still the owner's, so the others are put back.
+        for (int i = 0; owner.NewKeyCount > 0; i++)
+        {
+            if (!_keys.Remove(owner.NewKeys![i], out object? held))
+                continue;
+            if (held == owner)
+                owner.NewKeyCount--;
+            else
+                _keys.Add(owner.NewKeys[i], held);
+        }
+
+        Volatile.Write(ref _count, _keys.Count);
         owner.Grants.Clear();
-        owner.Imposed = null;
+        (owner.Imposed, owner.NewKeys) = (null, null);
         ForgetIfIdleLocked(owner);
     }
 

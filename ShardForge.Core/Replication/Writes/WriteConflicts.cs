@@ -77,8 +77,14 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
     {
         WriteRequest request = write.Request;
         ReadOnlySpan<byte> key = request.Writes[at].Key.Span;
-        if (request.Start is not null && write.Leader.RowLocks is { Count: > 0 } rows && rows.FindHolder(key, request.Id) is { } locker)
-            return Responses.Conflict(key, $"a row lock of transaction {locker}");
+        if (request.Start is not null && !write.PassesRowLocks && write.Leader.RowLocks is { Count: > 0 } rows)
+        {
+            // A load is often alone in its shard, and then looks up no more of its keys. The first may be an anchor.
+            write.PassesRowLocks = at == 1 && rows.HasOnlyNewKeysOf(request.Id);
+            if (!write.PassesRowLocks && rows.FindHolder(key, request.Id) is { } locker)
+                return Responses.Conflict(key, $"a row lock of transaction {locker}");
+        }
+
         if (write.Leader.PessimisticLocks.FindHolder(key, request.Id) is not { } holder)
             return null;
         return request.Step == WriteStep.Prewrite || request.Start is not null
