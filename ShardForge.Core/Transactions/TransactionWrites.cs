@@ -7,12 +7,18 @@ using ShardForge.Transactions.Staging;
 namespace ShardForge.Transactions;
 
 /// <summary>A transaction's write buffer, which stays on the client until the commit and supports savepoints. Not thread-safe.</summary>
-/// <remarks>A savepoint is a version of a persistent map, so an unreferenced savepoint costs nothing.</remarks>
+/// <remarks>
+/// A savepoint is a version of a persistent map, so an unreferenced savepoint costs nothing. The rows of a SQL transaction go to its
+/// <see cref="Journal"/>, and enter that map only when <see cref="Current"/> is read. Several threads may read while none writes.
+/// </remarks>
 internal sealed class TransactionWrites(Limits limits)
 {
     private const int RecentSavepointsMax = 8;
 
+    // Guards the ordering of the journal's writes, which any reader may begin. Lookups of single keys then do not use _writes.
+    private readonly Lock _ordering = new();
     private SortedMapEditor? _writes;
+    private int _orderedCount;                          // how many of the journal's writes are in _writes
     private SortedMap? _current = SortedMap.Empty;      // null after a write, until Current is read again
     private long _savepointCount;
 
@@ -35,7 +41,7 @@ internal sealed class TransactionWrites(Limits limits)
     /// <summary>The number of writes, including those that were staged. A key that is staged twice counts twice.</summary>
     public int Count => (int)Math.Min(int.MaxValue, BufferedCount + _stagedCount);
 
-    public int BufferedCount => _writes?.Count ?? 0;
+    public int BufferedCount => (Unlogged?.Count ?? 0) + (Journal?.KeyCount ?? 0);
 
     /// <summary>The buffered writes that may be staged (R84), or null if the transaction keeps all its writes in memory.</summary>
     public WriteJournal? Journal { get; set; }
@@ -63,38 +69,74 @@ internal sealed class TransactionWrites(Limits limits)
     public int? StatementSavepoint { get; set; }
 
     /// <summary>The total size of the buffered keys and values.</summary>
-    public long Bytes => _writes?.Bytes ?? 0;
+    public long Bytes => (Unlogged?.Bytes ?? 0) + (Journal?.Bytes ?? 0);
 
     /// <summary>The number of writes so far. A rollback does not lower it.</summary>
     public long PutCount { get; private set; }
 
     /// <summary>An immutable snapshot of the buffered writes, in which a null value is a delete.</summary>
-    public SortedMap Current => _current ??= _writes!.ToMap();
+    public SortedMap Current => Volatile.Read(ref _current) ?? Order();
 
     /// <summary>The written keys, in key order.</summary>
     public byte[][] Keys => BufferedCount == 0 ? [] : Array.ConvertAll(Current.ToArray(), static write => write.Key);
 
+    // The buffered writes that are not in the journal.
+    private SortedMapEditor? Unlogged => Journal is null ? _writes : _unstageable;
+
     public bool Contains(ReadOnlySpan<byte> key) => TryGet(key, out _);
 
-    public bool IsBuffered(ReadOnlySpan<byte> key) => _writes is not null && _writes.TryGet(key, out _);
+    public bool IsBuffered(ReadOnlySpan<byte> key) => TryGetBuffered(key, out _);
 
     /// <summary>Whether the key is written, or may be staged without having been recalled.</summary>
     public bool MayContain(ReadOnlySpan<byte> key) => Contains(key) || Staged?.Covers(key) == true;
 
     /// <summary>Whether a key of the range is written, or may be staged.</summary>
-    public bool MayContain(KeyRange range) => _writes?.HasAny(range) == true || Staged?.Overlaps(range) == true;
+    /// <remarks>A large statement asks before each batch, so this does not put the journal in order.</remarks>
+    public bool MayContain(KeyRange range)
+    {
+        lock (_ordering)
+        {
+            for (int i = (Journal?.Count ?? 0) - 1; i >= _orderedCount; i--)
+            {
+                if (range.Contains(Journal!.Entries[i].Key))
+                    return true;
+            }
+
+            return _writes?.HasAny(range) == true || Staged?.Overlaps(range) == true;
+        }
+    }
 
     /// <summary>Looks up the buffered or recalled write of a key. A null value means that the key was deleted.</summary>
     /// <remarks>Locking a key recalls its staged write, so the answer is exact for the keys of the batch that is being written.</remarks>
     public bool TryGet(ReadOnlySpan<byte> key, out byte[]? value)
     {
-        value = null;
-        if (_writes is not null && _writes.TryGet(key, out value))
+        if (TryGetBuffered(key, out value))
             return true;
         if (_recalled is null || !_recalled.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out RecalledWrite recalled))
             return false;
         value = recalled.Value;
         return true;
+    }
+
+    private bool TryGetBuffered(ReadOnlySpan<byte> key, out byte[]? value)
+    {
+        value = null;
+        return Journal is not null && WriteJournal.IsStageable(key) ? Journal.TryGet(key, out value)
+            : Unlogged is { } writes && writes.TryGet(key, out value);
+    }
+
+    private SortedMap Order()
+    {
+        lock (_ordering)
+        {
+            if (_current is { } ordered)
+                return ordered;
+            _writes ??= new SortedMapEditor(SortedMap.Empty);
+            Journal?.CopyTo(_writes, _orderedCount);
+            _orderedCount = Journal?.Count ?? 0;
+            Volatile.Write(ref _current, ordered = _writes.ToMap());
+            return ordered;
+        }
     }
 
     /// <summary>Buffers a write.</summary>
@@ -104,7 +146,7 @@ internal sealed class TransactionWrites(Limits limits)
     /// <exception cref="LimitExceededException">The buffer would exceed its size limit. This write was not added.</exception>
     public void Put(byte[] key, byte[]? value, long lifeMilliseconds)
     {
-        long total = (Journal is null ? Bytes : _unstageable?.Bytes ?? 0) + key.Length + (value?.Length ?? 0);
+        long total = (Unlogged?.Bytes ?? 0) + key.Length + (value?.Length ?? 0);
         bool isStageable = Journal is not null && WriteJournal.IsStageable(key);
         if (total > limits.TransactionBytesMax && TryGet(key, out byte[]? old))
             total -= key.Length + (old?.Length ?? 0);
@@ -116,10 +158,11 @@ internal sealed class TransactionWrites(Limits limits)
         }
 
         value = lifeMilliseconds == 0 ? value : CopyWithLife(value!, lifeMilliseconds);
-        (_writes ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
         if (isStageable)
             Journal!.Add(key, value, SavepointCount);
-        else if (Journal is not null)
+        else
+            (_writes ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
+        if (!isStageable && Journal is not null)
             (_unstageable ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
         _current = null;
         PutCount++;
@@ -189,7 +232,11 @@ internal sealed class TransactionWrites(Limits limits)
         _heads?.Clear();
         Journal?.RollbackTo(savepoint.Number);
         _unstageable?.Reset(savepoint.Unstageable);
-        _writes?.Reset(_current = BufferAt(savepoint));
+
+        // Without the map of that moment, the journal is put in order again when that is needed.
+        _current = savepoint.Staged == Staged ? savepoint.Writes ?? _recent?.Find(each => each.Number == savepoint.Number).Writes : null;
+        _writes?.Reset(_current ?? savepoint.Unstageable);
+        _orderedCount = _current is null ? 0 : Journal?.Count ?? 0;
         return true;
     }
 
@@ -199,12 +246,17 @@ internal sealed class TransactionWrites(Limits limits)
     /// <summary>Drops the buffered writes that have just been staged, and the recalled ones.</summary>
     public void ReplaceWith(StagedView? staged, int keyCount)
     {
-        _writes?.Reset(_current = _unstageable?.ToMap() ?? SortedMap.Empty);
+        (_current, _orderedCount) = (_unstageable?.ToMap() ?? SortedMap.Empty, 0);
+        _writes?.Reset(_current);
         _recent = [];
         (Staged, _recalled, _recalledBytes) = (staged, null, 0);
         _stagedCount += keyCount;
-        foreach (byte[] value in _lives is null ? [] : Journal!.Entries.Select(static each => each.Value).OfType<byte[]>())
-            _lives!.Remove(value);
+        for (int i = 0; _lives is not null && i < Journal!.Count; i++)
+        {
+            if (Journal.Entries[i].Value is { } value)
+                _lives.Remove(value);
+        }
+
         Journal!.Clear();
     }
 
@@ -224,20 +276,11 @@ internal sealed class TransactionWrites(Limits limits)
         }
     }
 
-    // Returns the buffer as of a savepoint. The journal must have been rolled back to it.
-    private SortedMap BufferAt(Savepoint savepoint)
+    public void Clear()
     {
-        if (savepoint.Staged == Staged && (savepoint.Writes ?? _recent?.Find(each => each.Number == savepoint.Number).Writes) is { } known)
-            return known;
-
-        SortedMapEditor rebuilt = new(savepoint.Unstageable);
-        foreach (JournalEntry entry in Journal!.Entries)
-            rebuilt.Put(entry.Key, entry.Value);
-        return rebuilt.ToMap();
+        (_writes, _current, _recalled, Journal, _unstageable, _recent) = (null, SortedMap.Empty, null, null, null, null);
+        (_stagedCount, _orderedCount) = (0, 0);
     }
-
-    public void Clear() =>
-        (_writes, _current, _recalled, Journal, _stagedCount, _unstageable, _recent) = (null, SortedMap.Empty, null, null, 0, null, null);
 
     /// <summary>The buffered writes at a savepoint. <paramref name="Number"/> rises from one savepoint to the next.</summary>
     public sealed record Savepoint(SortedMap? Writes, long Number, StagedView? Staged, SortedMap Unstageable);

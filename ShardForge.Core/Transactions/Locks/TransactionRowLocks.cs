@@ -60,6 +60,8 @@ internal sealed class TransactionRowLocks
     /// <summary>While this is set, a shard that blocks a request lists its other locked rows here.</summary>
     public LockListing? Listing { get; set; }
 
+    public int ClaimCount => _claims.Count;
+
     public bool IsEmpty => _lockedBytes == 0;
 
     /// <summary>The estimated memory of the locks, here and on the leaders.</summary>

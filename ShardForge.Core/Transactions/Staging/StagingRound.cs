@@ -34,7 +34,8 @@ internal sealed class StagingRound(TransactionContext context, StagedTransaction
     {
         ShardMap map = context.Router.Maps.Current!;
         int first = map.IndexOf(slots.First);
-        List<int>[] shares = [.. Enumerable.Range(first, map.IndexOf(slots.Last) - first + 1).Select(static _ => new List<int>())];
+        int count = map.IndexOf(slots.Last) - first + 1;
+        List<int>[] shares = [.. Enumerable.Range(first, count).Select(_ => new List<int>(keys.Count / count))];
         for (int i = 0; i < keys.Count; i++)
             shares[shares.Length == 1 ? 0 : map.IndexOf(keys[i].Write.Key.Span) - first].Add(i);
         List<Task> sent = [];

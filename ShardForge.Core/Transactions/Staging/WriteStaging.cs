@@ -93,7 +93,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
             return;
 
         long recoveries = context.RowLocks.Recoveries;
-        List<byte[]> replaced = [];
+        List<byte[]> replaced = new(Math.Min(journal.KeyCount, Rows.ClaimCount));
         Collect(journal, replaced);
         (int keyCount, SlotRange slots) = (_keys.Count, _collected ??= SlotRange.All);
         ExtendReach(slots);
@@ -273,19 +273,22 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         ByteSlab slab = default;
         _stagingCount++;
 
-        using IEnumerator<JournalEntry> entries = journal.InKeyOrder(Writes.Current).GetEnumerator();
-        for (bool hasMore = entries.MoveNext(); hasMore;)
+        ReadOnlySpan<JournalEntry> entries = journal.Entries;
+        ReadOnlySpan<int> order = journal.InKeyOrder();
+        bool repeatsKeys = order.Length > journal.KeyCount;
+        for (int at = 0; at < order.Length;)
         {
-            (byte[] key, _, int firstSavepoint) = entries.Current;
+            (byte[] key, _, int firstSavepoint, _) = entries[order[at]];
             KeyClaim claim = Rows.Find(key);
             SlotRange slot = SlotRange.Of(NamespaceKey.SlotOf(key));
             _collected = _collected?.Union(slot) ?? slot;
             bytes.ResetWrittenCount();
-            bytes.Write<byte>([0]);
+            bytes.GetSpan(1)[0] = 0;
+            bytes.Advance(1);
             RowLockLevel level;
             do
             {
-                (_, byte[]? value, int savepoint) = entries.Current;
+                (_, byte[]? value, int savepoint, _) = entries[order[at]];
                 level = upgrades.Count == 0 ? claim.Level : LevelBefore(upgrades[key], savepoint + 1) ?? claim.Level;
                 ulong sequence = ((ulong)savepoint << RoundBits) | _stagingCount;
                 _highestSent = Math.Max(_highestSent, sequence);
@@ -296,7 +299,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
                     bytes, sequence, (isUnlocked ? new RowLockLevel(RowLockMode.Update, Writes: true) : level)
                         .Encoded, value, Writes.LifeOf(value));
             }
-            while ((hasMore = entries.MoveNext()) && entries.Current.Key.AsSpan().SequenceEqual(key));
+            while (++at < order.Length && repeatsKeys && entries[order[at]].Key.AsSpan().SequenceEqual(key));
 
             // A lock stays in memory if it is stronger than the last write needs, or if a rollback can undo the writes without it.
             bool keepsLock = claim != default && (claim.Savepoint < firstSavepoint || claim.Level != level);

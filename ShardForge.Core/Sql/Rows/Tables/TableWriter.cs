@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
@@ -66,8 +67,7 @@ internal sealed class TableWriter
             Action? releaseRest = Exclusions is null ? null : PrepareRelease(rows, next);
             try
             {
-                await Keys.LockAsync(rows.Skip(next).SelectMany(row => Keys.KeysOfNew(row.Key, row.Values))
-                    .Select(key => Keys.ToLock(key, RowLockKeep.IfAbsent)), stopsAtDuplicate: true).ConfigureAwait(false);
+                await Keys.LockNewAsync(CollectionsMarshal.AsSpan(rows)[next..]).ConfigureAwait(false);
             }
             catch (Exception error) when (error is SqlException or OperationCanceledException && _store.Rows.Awaited is { } awaited)
             {
@@ -245,8 +245,9 @@ internal sealed class TableWriter
         SqlValue[] values = RowEncoding.HasLargeValues(replaced) ? Storage.LargeValues.WithKeptPointers(row) : row.New;
         EndRecord(record, values, PutRow(key, replaced, values, keyUpdates));
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
-        foreach (TableIndex index in _table.Indexes)
+        for (int i = 0; i < _table.Indexes.Count; i++)
         {
+            TableIndex index = _table.Indexes[i];
             if (Storage.InvertedOf(index) is { } inverted)
             {
                 if (Storage.LayoutOf(index).Vectors is { } vectors

@@ -97,14 +97,29 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     /// <remarks><paramref name="among"/> has the indexes to consider, or is null for all unique indexes.</remarks>
     public IEnumerable<byte[]> KeysOfNew(byte[] key, SqlValue[] row, IReadOnlyList<TableIndex>? among = null)
     {
-        CheckSettings(row, old: null);
-        if (!table.PrimaryKey.IsHidden && among?.Contains(table.PrimaryKey) != false)
-            yield return key;
-        foreach (TableIndex index in Indexes)
+        for (int next = -1; NextKeyOfNew(key, row, among, ref next) is { } each;)
+            yield return each;
+    }
+
+    // `next` is the position in Indexes at which to go on, or -1 for the primary key.
+    private byte[]? NextKeyOfNew(byte[] key, SqlValue[] row, IReadOnlyList<TableIndex>? among, ref int next)
+    {
+        if (next < 0)
         {
-            if (IsAmong(index, among) && EntryOf(index, row) is { } entry)
-                yield return entry.Key;
+            next = 0;
+            CheckSettings(row, old: null);
+            if (!table.PrimaryKey.IsHidden && among?.Contains(table.PrimaryKey) != false)
+                return key;
         }
+
+        while (next < Indexes.Length)
+        {
+            TableIndex index = Indexes[next++];
+            if (IsAmong(index, among) && EntryOf(index, row) is { } entry)
+                return entry.Key;
+        }
+
+        return null;
     }
 
     /// <summary>
@@ -128,9 +143,24 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     }
 
     /// <summary>Locks and reads keys. A key stays unknown if it is blocked and skipped, or if it comes after a duplicate.</summary>
-    public async ValueTask<RowLockResult[]> LockAsync(IEnumerable<KeyToLock> wanted, bool stopsAtDuplicate)
+    public ValueTask<RowLockResult[]> LockAsync(IEnumerable<KeyToLock> wanted, bool stopsAtDuplicate) =>
+        LockListedAsync([.. wanted], stopsAtDuplicate);
+
+    /// <summary>Locks and reads the <see cref="KeysOfNew"/> of some rows, up to the first duplicate.</summary>
+    public ValueTask<RowLockResult[]> LockNewAsync(ReadOnlySpan<NewRow> rows)
     {
-        List<KeyToLock> keys = [.. wanted];
+        List<KeyToLock> keys = new(rows.Length * (Indexes.Length + (table.PrimaryKey.IsHidden ? 0 : 1)));
+        foreach (NewRow row in rows)
+        {
+            for (int next = -1; NextKeyOfNew(row.Key, row.Values, among: null, ref next) is { } key;)
+                keys.Add(ToLock(key, RowLockKeep.IfAbsent));
+        }
+
+        return LockListedAsync(keys, stopsAtDuplicate: true);
+    }
+
+    private async ValueTask<RowLockResult[]> LockListedAsync(List<KeyToLock> keys, bool stopsAtDuplicate)
+    {
         if (keys.Exists(each => each.Item.Keep != keys[0].Item.Keep))
         {
             // If one row takes a key that another row gives up, the lock must be kept whether or not the key exists.
