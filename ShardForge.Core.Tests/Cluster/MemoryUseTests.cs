@@ -1,6 +1,8 @@
+using System.Text;
 using ShardForge.Admin;
 using ShardForge.Sql;
 using ShardForge.Storage;
+using ShardForge.Tests.Sql.LargeTransactions;
 using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Cluster;
@@ -25,6 +27,24 @@ public sealed class MemoryUseTests
         }
 
         Assert.That(least, Is.LessThan(14 * MiB), "the 90 rows have 5.5 MiB");
+    }
+
+    [Test]
+    public async Task A_copied_row_that_is_staged_and_published_allocates_little()
+    {
+        const int Rows = 40_000;
+        using TempFolder folder = new();
+        await using ShardForgeCluster node = await OpenAsync(folder, mebibytes: 1_024);
+        await using ShardForgeConnection session =
+            await node.OpenAsync("create table c (id bigint primary key, a int, note text); create index on c (a)");
+        node.Staging().BufferBytes = MiB / 2;
+        using MemoryStream lines = new(Encoding.UTF8.GetBytes(
+            string.Concat(Enumerable.Range(0, Rows).Select(static id => $"{id}\t{id * 7_919L % 1_000_003}\tnote number {id}\n"))));
+
+        long before = GC.GetTotalAllocatedBytes(precise: true);
+        await session.CopyFromAsync("copy c from stdin", lines);
+        await node.UntilPublishedAsync();
+        Assert.That((GC.GetTotalAllocatedBytes(precise: true) - before) / Rows, Is.LessThan(1_500));
     }
 
     [Category("Slow")]

@@ -54,6 +54,34 @@ public sealed class StagingRuleTests
     }
 
     [Test]
+    public async Task R59_A_batch_of_new_keys_finds_a_duplicate_anywhere_in_its_range(
+        [Values("published", "committed", "staged", "locked")] string state, [Values(101, 150, 200)] int id)
+    {
+        await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1);
+        await cluster[0].RunAsync("create table s (id int primary key, code int unique) with (colocation = true)");
+        cluster[0].PausePublishing(isPaused: state != "published");
+        await using ShardForgeConnection first = await cluster[0].OpenAsync($"begin; insert into s values (0, {id})");
+        await using ShardForgeConnection second = await cluster[0].OpenAsync("begin");
+        (int firstPid, int secondPid) = (await first.PidAsync(), await second.PidAsync());
+        if (state != "locked")
+            await first.StageAsync();
+        if (state is "published" or "committed")
+            await first.RunAsync("commit");
+        if (state == "published")
+            await cluster[0].UntilPublishedAsync();
+
+        Task inserts = second.RunAsync("insert into s select i, 301 - i from generate_series(101, 200) i");
+        if (state is "staged" or "locked")
+        {
+            await cluster[0].UntilBlockedAsync(secondPid, firstPid);
+            await first.RunAsync("commit");
+        }
+
+        Assert.That(await inserts.StateAsync(), Is.EqualTo("23505"));
+        cluster[0].PausePublishing(isPaused: false);
+    }
+
+    [Test]
     public async Task R89_Sizes_include_committed_writes_that_are_not_published_yet([Values] bool isLsm)
     {
         await using ShardForgeTestCluster cluster = await StagingCalls.StartAsync(nodes: 1, isLsm ? null : StorageEngines.Sqlite());

@@ -457,7 +457,14 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     public RowLockLevel LevelOf(OperationId transaction, byte[] key)
     {
         lock (_gate)
-            return FindLocked(key)?.FindGrant(transaction)?.Level ?? default;
+        {
+            return _keys.GetValueOrDefault(key) switch
+            {
+                LockedKey locked => locked.FindGrant(transaction)?.Level ?? default,
+                RowLockOwner writer when writer.Id == transaction => RowLockLevel.Writer,
+                _ => default,
+            };
+        }
     }
 
     /// <summary>Whether <see cref="FindHolder"/> has nothing to find or to mark, because all locks are the writer's, on new keys.</summary>
@@ -520,7 +527,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             || (level.Mode == RowLockMode.Share && locked.QueuesShare(owner)));
 
     // A bulk load is often alone in its shard, and then need not look up each key once more for every kind of holder.
-    private bool HasOthersLocked(OperationId own) => _owners.Count > 1 || !_owners.ContainsKey(own);
+    private bool HasOthersLocked(OperationId own) => _keys.Count > 0 && (_owners.Count > 1 || !_owners.ContainsKey(own));
 
     private bool IsSilent(RowLockOwner owner, long now) => owner != _standing
         && timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife && IsOpenHere?.Invoke(owner.Id) != true;

@@ -218,6 +218,9 @@ internal sealed class TransactionRowLocks
         {
             if (_context.RowLocks.Recoveries != recoveries)
                 return false;
+            if (items.Length > _claims.Count)
+                _claims.EnsureCapacity(_claims.Count + items.Length);
+            _undo?.EnsureCapacity(_undo.Count + items.Length);
             for (int i = 0; i < items.Length; i++)
             {
                 (byte[] key, RowLockLevel level, _) = items[i];
