@@ -12,7 +12,8 @@ internal sealed class ClusterOutputCacheStore(SharedKeys keys) : IOutputCacheSto
 {
     private const int MissesMax = 100_000;
 
-    private static readonly MemoryCacheEntryOptions s_miss = new() { Size = 1, AbsoluteExpirationRelativeToNow = TimeSpan.FromMinutes(2) };
+    // Each miss renews the entry. One that an uncached response has left behind could otherwise expire while the next one is rendered.
+    private static readonly MemoryCacheEntryOptions s_miss = new() { Size = 1, SlidingExpiration = TimeSpan.FromMinutes(2) };
 
     private readonly TaggedStore _store = new(keys, "output-cache");
     private readonly MemoryCache _misses = new(new MemoryCacheOptions { SizeLimit = MissesMax });
