@@ -105,6 +105,19 @@ public sealed class CacheTests
     }
 
     [Test]
+    public async Task A_value_that_has_expired_by_the_clock_of_the_application_is_not_kept_in_memory()
+    {
+        await using ServiceProvider later = new ServiceCollection().AddLogging().AddSingleton(_cluster[2])
+            .AddSingleton<TimeProvider>(new HourAhead()).AddShardForgeHybridCache().Services.BuildServiceProvider();
+        HybridCache cache = later.GetRequiredService<HybridCache>();
+        await First.SetAsync("key", "old");
+        Assert.That(await GetAsync(cache, "loaded"), Is.EqualTo("old"));
+
+        HybridCacheEntryOptions onlyMemory = new() { Flags = HybridCacheEntryFlags.DisableDistributedCache };
+        Assert.That(await cache.GetOrCreateAsync("key", static _ => ValueTask.FromResult("loaded"), onlyMemory), Is.EqualTo("loaded"));
+    }
+
+    [Test]
     public async Task A_removal_holds_although_its_transaction_scope_fails()
     {
         await First.SetAsync("key", "old");
@@ -135,4 +148,9 @@ public sealed class CacheTests
 
     private static Task<string> GetAsync(HybridCache cache, string loaded) =>
         cache.GetOrCreateAsync("key", _ => ValueTask.FromResult(loaded)).AsTask();
+
+    private sealed class HourAhead : TimeProvider
+    {
+        public override DateTimeOffset GetUtcNow() => base.GetUtcNow().AddHours(1);
+    }
 }

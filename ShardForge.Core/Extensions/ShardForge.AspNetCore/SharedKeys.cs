@@ -23,6 +23,9 @@ internal sealed class SharedKeys(IServiceProvider services)
 
     public string Application { get; } = services.GetService<IHostEnvironment>()?.ApplicationName ?? "";
 
+    /// <summary>The application's clock, for the expiry of cached values. Waits for the cluster use the machine's, as leases do.</summary>
+    public TimeProvider Time { get; } = services.GetService<TimeProvider>() ?? TimeProvider.System;
+
     /// <summary>Starts a loop that inherits neither the transaction nor the leadership of the call that happens to be first.</summary>
     public static Task StartLoop(Func<Task> loop)
     {

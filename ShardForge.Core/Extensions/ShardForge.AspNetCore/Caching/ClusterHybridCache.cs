@@ -144,7 +144,7 @@ internal sealed partial class ClusterHybridCache : HybridCache, IAsyncDisposable
             if (stored is not null)
             {
                 entry = new Entry(stored.Bytes, Array.ConvertAll(stored.Tags, static each => each.Tag), begunAt);
-                Keep(key, entry, context, stored.ExpiresAt - DateTimeOffset.UtcNow);
+                Keep(key, entry, context, stored.ExpiresAt - _keys.Time.GetUtcNow());
                 return Read<T>(entry);
             }
 

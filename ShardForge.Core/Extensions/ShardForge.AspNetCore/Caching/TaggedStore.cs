@@ -59,7 +59,7 @@ internal sealed partial class TaggedStore(SharedKeys keys, string cache)
     {
         lifetime = TimeSpan.FromTicks(Math.Clamp(lifetime.Ticks, TimeSpan.TicksPerMillisecond, s_lifetimeMax.Ticks));
         byte[] stored = [Format, .. new byte[HeaderBytes - 1], .. MemoryMarshal.AsBytes(tags.AsSpan()), .. bytes];
-        BinaryPrimitives.WriteInt64LittleEndian(stored.AsSpan(1), (DateTimeOffset.UtcNow + lifetime).UtcTicks);
+        BinaryPrimitives.WriteInt64LittleEndian(stored.AsSpan(1), (keys.Time.GetUtcNow() + lifetime).UtcTicks);
         BinaryPrimitives.WriteInt32LittleEndian(stored.AsSpan(CountAt), tags.Length);
         return batch.Put(KeyOfValue(key), stored, lifetime);
     }
