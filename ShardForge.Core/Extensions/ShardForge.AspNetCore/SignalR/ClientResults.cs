@@ -54,6 +54,7 @@ internal sealed class ClientResults(Backplane backplane, IReadOnlyList<IHubProto
         finally
         {
             _calls.TryRemove(id, out _);
+            _asked.TryRemove(id, out _);
         }
     }
 
