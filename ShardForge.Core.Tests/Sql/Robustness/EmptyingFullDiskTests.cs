@@ -1,5 +1,6 @@
 using ShardForge.Admin;
 using ShardForge.Backup;
+using ShardForge.Backup.Schedule;
 using ShardForge.Sql;
 using ShardForge.Storage;
 using ShardForge.Testing;
@@ -48,6 +49,20 @@ public sealed class EmptyingFullDiskTests
         await RunOnFullDiskAsync(cluster, statement);
 
         await UntilStoredAsync(cluster, bytesMax: 2 * MiB);
+    }
+
+    [Test]
+    public async Task A_chain_can_be_claimed_on_a_full_disk()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(s_options with { Nodes = 1 });
+        await UntilWritesAreRefusedAsync(cluster);
+        KeepFull(cluster, node: 0);
+        ChainClaims claims = new(cluster[0].Node.Client, static () => "cluster");
+        ScheduleRecord record = new("store", "main", DateTimeOffset.UnixEpoch);
+
+        ChainStanding standing = await claims.ClaimAsync(new MemoryStore(), record, ClaimReason.Look, CancellationToken.None);
+
+        Assert.That(standing, Is.EqualTo(ChainStanding.Owner));
     }
 
     [TestCase("drop index wide")]

@@ -58,7 +58,8 @@ internal sealed class ChainClaims(StoreClient client, Func<string> cluster)
     // A running owner looks in each round of the schedule, which is every five seconds.
     private static readonly TimeSpan s_objectionTime = TimeSpan.FromSeconds(15), s_lookPause = TimeSpan.FromSeconds(1);
 
-    private readonly SystemNotes _notes = new(client);
+    // No archive starts without a claim, and its hold would keep a dropped table, whose space is the way out of a full disk.
+    private readonly SystemNotes _notes = new(client, new TransactionOptions { MayUseReserve = true });
     private readonly DateTimeOffset _startedAt = client.Context.TimeProvider.GetUtcNow();
     private readonly ConcurrentDictionary<string, Sighting> _seen = new(StringComparer.Ordinal);
     private volatile string? _cluster;
