@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Types;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.Concurrency;
 using ShardForge.Tests.Sql.RoundTrips;
 using ShardForge.Tests.Sql.SchemaChanges;
 
@@ -195,6 +196,23 @@ public sealed class ByParentTests
         for (int node = 0; node < _cluster.Count; node++)
             await _cluster[node].RunInAsync(_database, "insert into t default values");
         Assert.That(await connection.RunAsync("select count(*) from t where id > 500"), Is.EqualTo("3"));
+    }
+
+    [Test]
+    public async Task R77_An_insert_that_waits_for_a_restart_takes_no_number_from_the_old_pool()
+    {
+        await using ShardForgeConnection writer = await CreateAsync("colocation by_parent",
+            "create table t (id serial primary key)", "insert into t default values");
+        await using ShardForgeConnection owner = await _cluster[0].Sql.ForDatabase(_database).OpenConnectionAsync();
+        (int waiter, int blocker) = (await writer.PidAsync(), await owner.PidAsync());
+        await owner.RunAsync("begin; alter sequence t_id_seq restart with 1001");
+        await writer.RunAsync("begin");
+        Task<string> insert = writer.RunAsync("insert into t default values returning id");
+        await _cluster[0].UntilBlockedAsync(waiter, blocker);
+        await owner.RunAsync("commit");
+        Assert.That(await insert, Is.EqualTo("1001"));
+        await writer.RunAsync("commit");
+        Assert.That(await writer.RunAsync("insert into t default values returning id"), Is.EqualTo("1002"));
     }
 
     [Test]

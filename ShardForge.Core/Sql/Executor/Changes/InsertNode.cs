@@ -450,7 +450,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     private async ValueTask TakePooledAsync(SqlValue[] row, StatementRun run)
     {
-        long number = await run.Sequences!.NextAsync(Pooled!, row, run.Cancellation).ConfigureAwait(false);
+        long number = await run.Sequences!.NextAsync(Pooled!, row, run, run.Cancellation).ConfigureAwait(false);
         row[Pooled!.Ordinal] = Casts.ToInteger(number, Table.Columns[Pooled.Ordinal].Type);
     }
 

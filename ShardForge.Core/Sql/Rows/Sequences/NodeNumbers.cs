@@ -45,12 +45,12 @@ internal sealed class NodeNumbers
     }
 
     /// <summary>Takes the number for a row whose other columns are known, or returns null if that needs a request.</summary>
-    public long? TryTake(PooledKey key, SqlValue[] row) => Get(key).Pool.TryTake(PlaceOf(key, row));
+    public long? TryTake(PooledKey key, SequenceRule newest, SqlValue[] row) => Get(key, newest).Pool.TryTake(PlaceOf(key, row));
 
     /// <returns>Null if the sequence is exhausted.</returns>
-    public async ValueTask<long?> TakeAsync(PooledKey key, SqlValue[] row, CancellationToken cancellationToken)
+    public async ValueTask<long?> TakeAsync(PooledKey key, SequenceRule newest, SqlValue[] row, CancellationToken cancellationToken)
     {
-        (Entry entry, ParentPlace? place) = (Get(key), PlaceOf(key, row));
+        (Entry entry, ParentPlace? place) = (Get(key, newest), PlaceOf(key, row));
         if (entry.Pool.TryTake(place) is { } ready)
             return ready;
         await entry.Drawing.WaitAsync(cancellationToken).ConfigureAwait(false);
@@ -89,9 +89,10 @@ internal sealed class NodeNumbers
             _pools.TryRemove(each);
     }
 
-    private Entry Get(PooledKey key)
+    // The sequence may have been altered since the key was planned (R77).
+    private Entry Get(PooledKey key, SequenceRule newest)
     {
-        Basis basis = new(SequenceRule.Of(key.Sequence), _context.LockLease?.Current ?? 0, key.Table.StorageId, key.Table.Epoch);
+        Basis basis = new(newest, _context.LockLease?.Current ?? 0, key.Table.StorageId, key.Table.Epoch);
         (uint, long) id = (key.Sequence.Database.Number, key.Table.Id);
         if (_pools.TryGetValue(id, out Entry? known) && known.Basis == basis)
             return known;

@@ -38,9 +38,9 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers, Sh
         numbers = default;
         if (scope == SequenceScope.Committed)
         {
-            if (!_definitions.TryGetValue((rule.Database.Number, rule.Id), out Definition? known) || !IsCurrent(known))
+            if (TryResolveNow(rule) is not { } newest)
                 return false;
-            rule = known.Rule;
+            rule = newest;
         }
 
         byte[]? stored = null;
@@ -76,6 +76,10 @@ internal sealed class SequenceServer(StoreClient client, PeerBroadcast peers, Sh
 
         return taken ?? await TakeAsync(rule, scope, count, cancellationToken).ConfigureAwait(false);
     }
+
+    /// <summary>Returns the newest committed definition (R77), or null if that needs a wait or a message.</summary>
+    public SequenceRule? TryResolveNow(SequenceRule rule) =>
+        _definitions.TryGetValue((rule.Database.Number, rule.Id), out Definition? known) && IsCurrent(known) ? known.Rule : null;
 
     /// <summary>Returns the definition that applies now (R77).</summary>
     /// <exception cref="SqlException">42P01: the sequence was dropped after the caller's snapshot.</exception>

@@ -26,6 +26,9 @@ internal sealed class SessionSequences(IRowsSession session)
     // For each sequence oid: the calls that the current batch of rows will still make, and the numbers already taken for them.
     private readonly Dictionary<uint, (long Calls, NumberRun Numbers)> _expected = [];
 
+    // The last definition that had to be asked for. It holds for the rest of its statement, which keeps the sequence's lock.
+    private (WeakReference Statement, SequenceRule Rule)? _asked;
+
     private ClusterSequences Cluster => session.Engine.Sequences;
 
     /// <summary>The id of the sequence that <c>lastval</c> reads, or null if the session has taken no number.</summary>
@@ -116,13 +119,20 @@ internal sealed class SessionSequences(IRowsSession session)
     }
 
     /// <summary>Takes the number for the key of a new row, whose other columns are known (R291).</summary>
-    public async ValueTask<long> NextAsync(PooledKey key, SqlValue[] row, CancellationToken cancellationToken)
+    public async ValueTask<long> NextAsync(PooledKey key, SqlValue[] row, object statement, CancellationToken cancellationToken)
     {
         Sequence sequence = key.Sequence;
         if (ScopeOf(sequence) == SequenceScope.Committed)
         {
             using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
-            long? taken = TakeAhead(sequence)?.First ?? await Cluster.Pools.TakeAsync(key, row, cancellationToken).ConfigureAwait(false);
+            long? taken = TakeAhead(sequence)?.First;
+            if (taken is null)
+            {
+                SequenceRule newest = Cluster.Server.TryResolveNow(SequenceRule.Of(sequence))
+                    ?? await ResolveOnceAsync(sequence, statement, cancellationToken).ConfigureAwait(false);
+                taken = await Cluster.Pools.TakeAsync(key, newest, row, cancellationToken).ConfigureAwait(false);
+            }
+
             if (taken is { } number)
             {
                 Shown = Shown.AfterDrawing(sequence.Id, number);
@@ -136,7 +146,8 @@ internal sealed class SessionSequences(IRowsSession session)
     /// <summary>Takes such a number for a coming call, or returns null if that needs a request.</summary>
     public long? TryDrawAhead(PooledKey key, SqlValue[] row)
     {
-        if (ScopeOf(key.Sequence) != SequenceScope.Committed || Cluster.Pools.TryTake(key, row) is not { } number)
+        if (ScopeOf(key.Sequence) != SequenceScope.Committed || Cluster.Server.TryResolveNow(SequenceRule.Of(key.Sequence)) is not { } rule
+            || Cluster.Pools.TryTake(key, rule, row) is not { } number)
             return null;
         _ahead.Add((key.Sequence.StateId, number));
         return number;
@@ -238,6 +249,15 @@ internal sealed class SessionSequences(IRowsSession session)
 
     private ValueTask<SequenceRule> ResolveAsync(Sequence sequence, CancellationToken cancellationToken) =>
         Cluster.Server.ResolveAsync(SequenceRule.Of(sequence), ScopeOf(sequence), cancellationToken);
+
+    private async ValueTask<SequenceRule> ResolveOnceAsync(Sequence sequence, object statement, CancellationToken cancellationToken)
+    {
+        if (_asked is { } asked && asked.Rule.Id == sequence.Id && ReferenceEquals(asked.Statement.Target, statement))
+            return asked.Rule;
+        SequenceRule rule = await ResolveAsync(sequence, cancellationToken).ConfigureAwait(false);
+        _asked = (new WeakReference(statement), rule);
+        return rule;
+    }
 
     private SequenceScope ScopeOf(Sequence sequence)
     {
