@@ -129,6 +129,17 @@ public sealed class HomePlacementTests
     }
 
     [Test]
+    public void R280_No_shard_is_split_on_a_node_without_room_for_the_copies()
+    {
+        _state = Form(6);
+        string tight = _state.FindShard(new SplitPlanner(Layout).Plan()[0].Shard)!.Group.Replicas[0].NodeId;
+        Dictionary<string, NodeWork> nodes = new(Load.Nodes, StringComparer.Ordinal);
+        nodes[tight] = nodes[tight] with { LacksRoomToSplit = true };
+        SplitShardCommand[] splits = new SplitPlanner(new HomeLayout(_state, Load with { Nodes = nodes })).Plan();
+        Assert.That(splits.Where(split => _state.FindShard(split.Shard)!.Group.IsOn(tight)), Is.Empty);
+    }
+
+    [Test]
     public void R272_On_four_nodes_the_catalog_has_a_shard_of_its_own()
     {
         (_state, _homes) = (Form(4), [(HomeCells.OfDefault, 0)]);

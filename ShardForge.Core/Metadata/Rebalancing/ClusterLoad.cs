@@ -21,7 +21,11 @@ internal sealed record ClusterLoad(IReadOnlyList<SlotRange> Homes, IReadOnlyDict
 /// <param name="CpuUsage">The share of all CPUs that the process uses, from 0 to 1.</param>
 /// <param name="IsDiskLow">Whether the node is short of disk space.</param>
 /// <param name="Shards">The shards that the node leads.</param>
-internal sealed record NodeWork(double CpuUsage, bool IsDiskLow, IReadOnlyList<ShardWork> Shards);
+internal sealed record NodeWork(double CpuUsage, bool IsDiskLow, IReadOnlyList<ShardWork> Shards)
+{
+    /// <summary>Whether the disk of one of the node's replicas has no room for the copies that a split of that replica may make.</summary>
+    public bool LacksRoomToSplit { get; init; }
+}
 
 /// <summary>The reads and writes per second and the size of a shard, as its leader measures them.</summary>
 internal sealed record ShardWork(int Shard, long Rate, long Bytes);

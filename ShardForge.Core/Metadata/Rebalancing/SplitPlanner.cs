@@ -67,7 +67,8 @@ internal sealed class SplitPlanner(HomeLayout layout)
     // Both halves rewrite their data after a split, and the new one needs a majority at once.
     private IEnumerable<(ShardInfo Shard, int At)> Cuts(IEnumerable<ShardInfo> shards, Func<ShardInfo, int?> choose) =>
         from shard in shards
-        where shard.Group.Replicas.All(replica => layout.Load.Nodes.GetValueOrDefault(replica.NodeId) is { IsDiskLow: false })
+        where shard.Group.Replicas.All(replica =>
+            layout.Load.Nodes.GetValueOrDefault(replica.NodeId) is { IsDiskLow: false, LacksRoomToSplit: false })
         let at = choose(shard)
         where at is not null
         select (shard, at.GetValueOrDefault());

@@ -34,6 +34,7 @@ internal sealed class NodeMonitor
     private readonly MajorityWatch _majority;
     private readonly ServiceReporter _services;
     private readonly long _startedAt;
+    private volatile bool _lacksRoomToSplit;
 
     public NodeMonitor(NodeCore core, OpenReplicas replicas, ReplicaFaults faults, Router router, SnapshotWatch snapshots)
     {
@@ -102,7 +103,11 @@ internal sealed class NodeMonitor
         WarmUp.OfProcess.Sample();
         _majority.Review();
         if (round % RoundsPerLoadSample == 0)
+        {
             _load.Sample();
+            _lacksRoomToSplit = _replicas.Shards.Any(LacksRoomToSplit);
+        }
+
         if (round % RoundsPerCertificateLoad == 0)
         {
             await ThreadPoolYield.OffLoop();        // the application's functions may provide the certificates
@@ -113,6 +118,11 @@ internal sealed class NodeMonitor
         Upgrade.Review(_core.Metadata.State);
         await _links.ProbeAsync(_core.Metadata.State).ConfigureAwait(false);
     }
+
+    // A volume without hard links copies the whole engine for a split, and then both halves rewrite their data.
+    private bool LacksRoomToSplit(ShardReplica replica) =>
+        _core.Disks.Find(replica.Replica)?.Reserve is { Space: { } space, MarginBytes: var margin }
+        && 2 * replica.SizeEstimate > space.FreeBytes - margin;
 
     /// <summary>Reports this node's health from memory.</summary>
     public NodeHealthReport GetHealth()
@@ -130,7 +140,7 @@ internal sealed class NodeMonitor
             BadLinks = _links.BadLinks,
             Advice = Own.Advice,
             IsCold = !WarmUp.OfProcess.IsWarm,
-            Work = new NodeWork(_load.CpuUsage ?? 0, isDiskLow, _load.Shards),
+            Work = new NodeWork(_load.CpuUsage ?? 0, isDiskLow, _load.Shards) { LacksRoomToSplit = _lacksRoomToSplit },
         };
     }
 
