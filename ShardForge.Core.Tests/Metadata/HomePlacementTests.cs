@@ -140,6 +140,18 @@ public sealed class HomePlacementTests
     }
 
     [Test]
+    public void R272_The_shard_of_the_catalog_is_not_moving_while_one_of_five_nodes_is_down()
+    {
+        _state = Form(5);
+        Settle();
+        Assert.That(_state.ShardOf(Slot.OfCatalog).Group.Replicas, Has.Count.EqualTo(5));
+        Dictionary<string, NodeWork> nodes = new(Load.Nodes, StringComparer.Ordinal);
+        nodes.Remove("n5");
+        LoadPlanner planner = new(new HomeLayout(_state, Load with { Nodes = nodes }), static (_, _) => true);
+        Assert.That(_state.Shards.Where(planner.IsMoving), Is.Empty);
+    }
+
+    [Test]
     public void R272_On_four_nodes_the_catalog_has_a_shard_of_its_own()
     {
         (_state, _homes) = (Form(4), [(HomeCells.OfDefault, 0)]);

@@ -26,6 +26,7 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
     private const int LeadersPerRound = 8;
 
     private readonly LeaderRanks _ranks = LeaderRanks.Of(layout.State);
+    private readonly int _hostCount = CountHosts(layout.State);
 
     private ClusterState State => layout.State;
 
@@ -101,7 +102,7 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
 
     /// <summary>Whether a shard is being split, or is in the middle of the addition and the removal that make a move.</summary>
     public bool IsMoving(ShardInfo shard) => shard.Split is not null || shard.Group.Change is not null
-        || shard.Group.Replicas.Count > Placement.FactorOf(shard.Slots, State.ReplicationFactor, layout.Hosts.Count, State.FeatureLevel);
+        || shard.Group.Replicas.Count > Placement.FactorOf(shard.Slots, State.ReplicationFactor, _hostCount, State.FeatureLevel);
 
     /// <summary>Returns the commands that let the homes which have outgrown their nodes leave them for good.</summary>
     public ReleaseShardCommand[] PlanReleases() => State.FeatureLevel < FeatureLevels.PlacementByLoad ? [] :
@@ -130,6 +131,13 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
 
         long RateOf(string node) => Reports.GetValueOrDefault(node)?.Shards.Where(shard => shards.Contains(shard.Shard))
             .Sum(static shard => Math.Max(shard.Rate, Home.BusyRate)) ?? 0;
+    }
+
+    // Nodes that are down count too, because the catalog's shard keeps its replicas on them (R272).
+    private static int CountHosts(ClusterState state)
+    {
+        PlacementRules rules = PlacementRules.Of(state);
+        return state.Nodes.Count(node => node.IsActive && state.MayHoldReplicas(node) && rules.Allows(node.Labels));
     }
 
     private static IEnumerable<PreferLeaderCommand> Move(Home home, string node) =>
