@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Metadata.Messages;
 using ShardForge.Metadata.Timestamps;
 using ShardForge.Replication.Locks;
@@ -20,6 +21,14 @@ internal sealed class OraclePaceTests
     [TestCase(100, 1)]
     public void A_small_cluster_or_a_few_busy_nodes_never_pause(int nodes, int busy) =>
         Assert.That(CountRequests(nodes, busy, cpus: 1), Is.EqualTo(busy * (s_second / s_roundTrip)));
+
+    [Test]
+    public void Removed_nodes_do_not_make_a_cluster_large()
+    {
+        ClusterState state = States.Formation(9);
+        state = state with { Nodes = [.. state.Nodes.Select(static (node, i) => node with { IsRemoved = i >= 3 })] };
+        Assert.That(state.MemberCount, Is.EqualTo(3));
+    }
 
     [Test]
     public async Task A_node_pauses_only_while_the_answers_ask_for_it()

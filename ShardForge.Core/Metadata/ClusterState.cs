@@ -57,7 +57,18 @@ internal sealed record ClusterState
     public TimeSpan? ReplaceAfter => ChangedSettings.Get(ClusterSetting.ReplaceAfter, otherwise: TimeSpan.FromMinutes(10));
 
     /// <summary>All nodes, including removed ones, in the ordinal order of their ids.</summary>
-    public required IReadOnlyList<NodeInfo> Nodes { get; init; }
+    public required IReadOnlyList<NodeInfo> Nodes
+    {
+        get;
+        init
+        {
+            field = value;
+            MemberCount = value.Count(static node => !node.IsRemoved);
+        }
+    }
+
+    /// <summary>The number of nodes that are not removed. It is kept, because each request for timestamps needs it.</summary>
+    public int MemberCount { get; private init; }
 
     /// <summary>The metadata group, group 0.</summary>
     public required GroupInfo MetadataGroup { get; init; }

@@ -55,7 +55,7 @@ internal sealed class MetadataRequestHandler(
             {
                 Leases = replica.Leases.Version > request.KnownLeases ? replica.Leases : null,
                 PauseMilliseconds = known.Current is { FeatureLevel: >= FeatureLevels.PacedTimestamps } state
-                    ? _pace.Book(Stopwatch.GetElapsedTime(0), state.Nodes.Count) : 0,
+                    ? _pace.Book(Stopwatch.GetElapsedTime(0), state.MemberCount) : 0,
             };
         }
 

@@ -67,7 +67,7 @@ internal sealed class PlacementLoop(
                 _deadSince.Clear();
             }
 
-            TimeSpan pause = s_planInterval * (1 + (seen.Nodes.Count / NodesPerPlanInterval));
+            TimeSpan pause = s_planInterval * (1 + (seen.MemberCount / NodesPerPlanInterval));
             await known.NextRoundAsync(seen.Version, pause).ConfigureAwait(false);
         }
     }
