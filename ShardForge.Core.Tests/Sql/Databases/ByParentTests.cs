@@ -216,6 +216,22 @@ public sealed class ByParentTests
     }
 
     [Test]
+    [Category("Slow")]
+    public async Task R291_A_busy_table_keeps_its_pool_beside_very_many_others()
+    {
+        await using ShardForgeConnection connection = await CreateAsync("colocation by_parent", "create table t (id serial primary key)");
+        for (int round = 0; round < 21; round++)
+        {
+            int[] tables = [.. Enumerable.Range(50 * round, 50)];
+            await connection.RunAsync(string.Join(';', tables.Select(static i => $"create table t{i} (id serial primary key)")));
+            await connection.RunAsync(string.Join(';', tables.Select(static i => $"insert into t{i} default values")));
+            await connection.RunAsync("begin; insert into t default values; commit");
+        }
+
+        Assert.That(await connection.RunAsync("select max(id) from t"), Is.EqualTo("21"));
+    }
+
+    [Test]
     public async Task R75_Other_numbers_keep_the_order_of_their_calls()
     {
         await using ShardForgeConnection connection = await CreateAsync("colocation by_parent",

@@ -1,5 +1,6 @@
 using System.Buffers.Binary;
 using System.Collections.Concurrent;
+using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Routing;
 using ShardForge.Sql.Types;
@@ -38,6 +39,8 @@ internal sealed class NodeNumbers
     private sealed class Entry(Basis basis)
     {
         public Basis Basis => basis;
+
+        public long UsedAt { get; set; } = Stopwatch.GetTimestamp();
 
         public NumberPool Pool { get; } = new();
 
@@ -95,9 +98,19 @@ internal sealed class NodeNumbers
         Basis basis = new(newest, _context.LockLease?.Current ?? 0, key.Table.StorageId, key.Table.Epoch);
         (uint, long) id = (key.Sequence.Database.Number, key.Table.Id);
         if (_pools.TryGetValue(id, out Entry? known) && known.Basis == basis)
+        {
+            known.UsedAt = Stopwatch.GetTimestamp();
             return known;
-        if (_pools.Count >= PoolsMax)
-            _pools.Clear();
+        }
+
+        if (known is null && _pools.Count >= PoolsMax)
+        {
+            // A dropped pool's numbers are lost, so only those go that were not used for the longest time.
+            KeyValuePair<(uint, long), Entry>[] all = _pools.ToArray();
+            foreach (KeyValuePair<(uint, long), Entry> idle in all.OrderByDescending(static each => each.Value.UsedAt).Skip(PoolsMax - 1))
+                _pools.TryRemove(idle);
+        }
+
         return _pools.AddOrUpdate(id, static (_, now) => new(now), static (_, old, now) => old.Basis == now ? old : new(now), basis);
     }
 
