@@ -73,7 +73,8 @@ internal sealed class TransactionClock(SqlSession session) : IDisposable
         object run = new();
         lock (_gate)
             _run = run;
-        _timer = LastResort.NewTimer(session.Engine.Client.Context.TimeProvider, () => Expire(run), session.Settings.View.TransactionTimeout);
+        TimeSpan timeout = session.Settings.View.TransactionTimeout;
+        _timer = LastResort.NewTimer(session.Engine.Client.Context.TimeProvider, () => Expire(run), timeout);
     }
 
     // The lock keeps a late timer from cancelling a statement of the next transaction.

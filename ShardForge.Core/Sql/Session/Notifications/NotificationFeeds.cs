@@ -4,7 +4,7 @@ using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Session.Notifications;
 
-/// <summary>A node's notification feeds. The databases of one shard share a feed, so a lost shard stops only its own. Thread-safe.</summary>
+/// <summary>A node's notification feeds. A shard's databases share a feed, so a lost shard stops only its own. Thread-safe.</summary>
 internal sealed class NotificationFeeds(StoreClient client)
 {
     // A split gives later listeners new feeds. The old one ends with its last listener.
