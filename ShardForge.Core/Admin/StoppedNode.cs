@@ -225,7 +225,7 @@ public sealed class StoppedNode : IAsyncDisposable
     public Task<DataRepair> RepairAsync(string targetDirectory, CancellationToken cancellationToken = default) =>
         RepairAsync(targetDirectory, withoutManifest: false, cancellationToken);
 
-    /// <inheritdoc cref="RepairAsync(string, CancellationToken)"/>
+    /// <summary>Does what <see cref="RepairAsync(string, CancellationToken)"/> does, and can accept the loss of a manifest.</summary>
     /// <param name="targetDirectory">A directory that is empty or does not exist.</param>
     /// <param name="withoutManifest">Whether to go on if a replica has lost its manifest, although deleted data may come back.</param>
     /// <param name="cancellationToken">Cancels the repair and removes the partial copy.</param>
