@@ -1,4 +1,7 @@
+using System.Text;
 using System.Transactions;
+using Microsoft.AspNetCore.Builder;
+using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.DependencyInjection;
@@ -135,19 +138,74 @@ public sealed class CacheTests
     }
 
     [Test]
-    public async Task A_response_whose_tag_is_evicted_while_it_is_rendered_is_not_served()
+    public async Task A_response_whose_tag_is_evicted_while_it_is_rendered_is_not_served([Values] bool looksUp)
     {
-        IOutputCacheStore first = _first.GetRequiredService<IOutputCacheStore>(), second = _second.GetRequiredService<IOutputCacheStore>();
-        Assert.That(await first.GetAsync("page", CancellationToken.None), Is.Null);
-        await second.EvictByTagAsync("red", CancellationToken.None);
-        await first.SetAsync("page", [1], ["red"], TimeSpan.FromHours(1), CancellationToken.None);
-        Assert.That(await first.GetAsync("page", CancellationToken.None), Is.Null);
-        await first.SetAsync("page", [2], ["red"], TimeSpan.FromHours(1), CancellationToken.None);
-        Assert.That(await second.GetAsync("page", CancellationToken.None), Is.EqualTo(new byte[] { 2 }));
+        await RequestAsync(_first, "old", EvictAsync, looksUp ? null : new WithoutLookup());
+        Assert.That(await RequestAsync(_first, "new"), Is.EqualTo("new"));
+        Assert.That(await RequestAsync(_second, "newer"), Is.EqualTo("new"));
     }
+
+    [Test]
+    public async Task An_evicted_response_is_not_served_although_a_later_request_was_stored_before_it()
+    {
+        await RequestAsync(_first, "old", async () =>
+        {
+            await EvictAsync();
+            await SeparatelyAsync(() => RequestAsync(_first, "new"));
+        });
+        Assert.That(await RequestAsync(_second, "new"), Is.EqualTo("new"));
+    }
+
+    [Test]
+    public async Task A_response_is_stored_although_its_policy_has_no_lookup()
+    {
+        await EvictAsync();
+        await RequestAsync(_first, "stored", policy: new WithoutLookup());
+        Assert.That(await RequestAsync(_second, "rendered"), Is.EqualTo("stored"));
+    }
+
+    private static Task SeparatelyAsync(Func<Task> request)
+    {
+        using (ExecutionContext.SuppressFlow())
+            return Task.Run(request);
+    }
+
+    // Each request has its own middleware, so it waits for no other, as if locking were off.
+    private static async Task<string> RequestAsync(
+        IServiceProvider copy, string rendered, Func<Task>? meanwhile = null, IOutputCachePolicy? policy = null)
+    {
+        ApplicationBuilder app = new(copy);
+        app.UseOutputCache().Run(async http =>
+        {
+            await (meanwhile?.Invoke() ?? Task.CompletedTask);
+            await http.Response.WriteAsync(rendered);
+        });
+        using MemoryStream body = new();
+        DefaultHttpContext request = new() { RequestServices = copy, Request = { Method = "GET" }, Response = { Body = body } };
+        request.SetEndpoint(new Endpoint(null, new((object?)policy ?? new OutputCacheAttribute { Tags = ["red"] }), "page"));
+        copy.GetRequiredService<IHttpContextAccessor>().HttpContext = request;
+        await app.Build()(request);
+        return Encoding.UTF8.GetString(body.ToArray());
+    }
+
+    private Task EvictAsync() => _second.GetRequiredService<IOutputCacheStore>().EvictByTagAsync("red", CancellationToken.None).AsTask();
 
     private static Task<string> GetAsync(HybridCache cache, string loaded) =>
         cache.GetOrCreateAsync("key", _ => ValueTask.FromResult(loaded)).AsTask();
+
+    private sealed class WithoutLookup : IOutputCachePolicy
+    {
+        public ValueTask CacheRequestAsync(OutputCacheContext context, CancellationToken cancellation)
+        {
+            (context.EnableOutputCaching, context.AllowCacheStorage, context.CacheVaryByRules.QueryKeys) = (true, true, "*");
+            context.Tags.Add("red");
+            return ValueTask.CompletedTask;
+        }
+
+        public ValueTask ServeFromCacheAsync(OutputCacheContext context, CancellationToken cancellation) => ValueTask.CompletedTask;
+
+        public ValueTask ServeResponseAsync(OutputCacheContext context, CancellationToken cancellation) => ValueTask.CompletedTask;
+    }
 
     private sealed class HourAhead : TimeProvider
     {

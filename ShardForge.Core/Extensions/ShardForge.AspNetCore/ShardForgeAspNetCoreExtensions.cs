@@ -34,7 +34,9 @@ public static class ShardForgeAspNetCoreExtensions
     {
         ArgumentNullException.ThrowIfNull(services);
         services.TryAddSingleton<SharedKeys>();
-        return services.AddOutputCache(configure ?? (static _ => { }))
+        services.TryAddSingleton<RequestTimestamps>();
+        services.AddOptions<OutputCacheOptions>().PostConfigure<RequestTimestamps>(static (options, last) => options.AddBasePolicy(last));
+        return services.AddHttpContextAccessor().AddOutputCache(configure ?? (static _ => { }))
             .Replace(ServiceDescriptor.Singleton<IOutputCacheStore, ClusterOutputCacheStore>());
     }
 
