@@ -5,6 +5,7 @@ using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.AspNetCore;
@@ -138,6 +139,38 @@ public sealed class CacheTests
     }
 
     [Test]
+    public async Task A_copy_that_catches_up_does_not_serve_from_memory()
+    {
+        using SkipLog log = new();
+        _first.GetRequiredService<ILoggerFactory>().AddProvider(log);
+        HybridCacheEntryOptions peek = new()
+        {
+            Flags = HybridCacheEntryFlags.DisableDistributedCache | HybridCacheEntryFlags.DisableUnderlyingData,
+        };
+        await Copies.UntilAsync(async () =>
+        {
+            await First.SetAsync("key", "old");
+            return await PeekAsync() == "old";
+        });
+        _cluster.Isolate(0);
+        await Copies.UntilAsync(async () => await PeekAsync() is null);
+
+        // The feed logs the unreadable removal in the middle of its backlog.
+        TaskCompletionSource<Task<string?>> served = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        log.Skipped = () => served.SetResult(PeekAsync());
+        await Second.RemoveAsync("other");
+        await _cluster[1].WriteAsync(new WriteBatch().Put("aspnetcore/hybrid-cache/tag/bad"u8.ToArray(), new byte[1]));
+        await Second.RemoveAsync("key");
+        _cluster.Heal();
+        Assert.That(await served.Task.Unwrap(), Is.Null);
+
+        await First.SetAsync("key", "new");
+        await Copies.UntilAsync(async () => await GetAsync(First, "loaded") == "new" && await PeekAsync() == "new");
+
+        Task<string?> PeekAsync() => First.GetOrCreateAsync("key", static _ => ValueTask.FromResult<string?>(null), peek).AsTask();
+    }
+
+    [Test]
     public async Task A_response_whose_tag_is_evicted_while_it_is_rendered_is_not_served([Values] bool looksUp)
     {
         await RequestAsync(_first, "old", EvictAsync, looksUp ? null : new WithoutLookup());
@@ -192,6 +225,27 @@ public sealed class CacheTests
 
     private static Task<string> GetAsync(HybridCache cache, string loaded) =>
         cache.GetOrCreateAsync("key", _ => ValueTask.FromResult(loaded)).AsTask();
+
+    private sealed class SkipLog : ILoggerProvider, ILogger
+    {
+        public Action? Skipped { get; set; }
+
+        public ILogger CreateLogger(string categoryName) => this;
+
+        public bool IsEnabled(LogLevel logLevel) => true;
+
+        public IDisposable? BeginScope<TState>(TState state)
+            where TState : notnull => null;
+
+        public void Log<TState>(
+            LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter)
+        {
+            if (eventId.Id == 13002)
+                Skipped?.Invoke();
+        }
+
+        public void Dispose() => Skipped = null;
+    }
 
     private sealed class WithoutLookup : IOutputCachePolicy
     {

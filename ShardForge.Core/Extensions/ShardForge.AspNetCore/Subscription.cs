@@ -12,15 +12,20 @@ internal sealed partial class Subscription(SharedKeys keys, string path, Action<
     : IAsyncDisposable
 {
     private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(250), s_stalenessMax = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan s_checkInterval = TimeSpan.FromMilliseconds(500);
 
     private readonly CancellationTokenSource _stopping = new();
     private readonly TaskCompletionSource _opened = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Lock _gate = new();
     private volatile Task? _loop;
-    private long _heardAt;
+    private long _completeAt;
 
-    /// <summary>Whether the feed has delivered a value or a progress mark within the last five seconds.</summary>
-    public bool IsCurrent => Volatile.Read(ref _heardAt) is not 0 and var at && Stopwatch.GetElapsedTime(at) < s_stalenessMax;
+    /// <summary>Whether the feed has delivered every value that was written more than five seconds ago.</summary>
+    /// <remarks>
+    /// A delivery does not prove that, because it may be the first of a backlog. So the loop asks for the cluster's position now and then.
+    /// When the feed reaches that position, it is complete up to the moment of the question. No clocks of two machines are compared.
+    /// </remarks>
+    public bool IsCurrent => Volatile.Read(ref _completeAt) is not 0 and var at && Stopwatch.GetElapsedTime(at) < s_stalenessMax;
 
     /// <summary>Starts the feed at the first call.</summary>
     /// <returns>A task after which every write is delivered.</returns>
@@ -55,6 +60,9 @@ internal sealed partial class Subscription(SharedKeys keys, string path, Action<
         {
             try
             {
+                // A feed that begins at the present is complete with its first mark.
+                (long AskedAt, FeedPosition Position)? goal =
+                    position == FeedPosition.Now ? (Stopwatch.GetTimestamp(), FeedPosition.Beginning) : null;
                 await foreach (ChangeSet set in keys.Node
                     .WatchAsync(KeyRange.Prefix(keys.KeyOf(path)), position, options: null, _stopping.Token).ConfigureAwait(false))
                 {
@@ -63,8 +71,15 @@ internal sealed partial class Subscription(SharedKeys keys, string path, Action<
                     (position, isFailing) = (set.Position, false);
                     foreach (KeyChange change in set.Changes)
                         Deliver(change);
-                    Volatile.Write(ref _heardAt, Stopwatch.GetTimestamp());
+                    if (goal is { } reached && position >= reached.Position)
+                    {
+                        Volatile.Write(ref _completeAt, reached.AskedAt);
+                        goal = null;
+                    }
+
                     _opened.TrySetResult();
+                    if (goal is null && Stopwatch.GetElapsedTime(_completeAt) > s_checkInterval)
+                        goal = (Stopwatch.GetTimestamp(), await keys.Node.GetFeedPositionAsync(_stopping.Token).ConfigureAwait(false));
                 }
             }
             catch (Exception error) when (error is ObjectDisposedException || _stopping.IsCancellationRequested)
