@@ -7,8 +7,9 @@ namespace ShardForge.AspNetCore.SignalR;
 
 /// <summary>Sends a hub's messages to all copies, each of which picks the recipients among its own connections.</summary>
 /// <remarks>
-/// A group is known only to the copies of its members, so a dead copy leaves nothing to clean up. A change of a group needs no
-/// acknowledgement: all copies see it before any message that is sent after it.
+/// A group is known only to the copies of its members, so a dead copy leaves nothing to clean up. Changes of groups take their place in
+/// the order of the messages, so they need no acknowledgement. That includes those for a connection of this copy: if a removal were applied
+/// at once, an earlier join that the feed has yet to deliver would undo it.
 /// </remarks>
 internal sealed class ClusterHubLifetimeManager<THub> : HubLifetimeManager<THub>, IAsyncDisposable, IDisposable
     where THub : Hub
@@ -127,7 +128,9 @@ internal sealed class ClusterHubLifetimeManager<THub> : HubLifetimeManager<THub>
     {
         ArgumentNullException.ThrowIfNull(connectionId);
         ArgumentNullException.ThrowIfNull(groupName);
-        return _clients.TryChangeGroup(connectionId, groupName, kind == EnvelopeKind.Join) ? Task.CompletedTask
+
+        // Many hubs leave their groups in OnDisconnectedAsync, which needs no write.
+        return _clients.Find(connectionId) is { ConnectionAborted.IsCancellationRequested: true } ? Task.CompletedTask
             : _backplane.SendAsync(new Envelope(kind, [connectionId]) { Name = groupName }, cancellationToken);
     }
 
@@ -142,7 +145,7 @@ internal sealed class ClusterHubLifetimeManager<THub> : HubLifetimeManager<THub>
                 _clients.Deliver(envelope);
                 break;
             case EnvelopeKind.Join or EnvelopeKind.Leave:
-                _clients.TryChangeGroup(envelope.Targets[0], envelope.Name!, envelope.Kind == EnvelopeKind.Join);
+                _clients.ChangeGroup(envelope.Targets[0], envelope.Name!, envelope.Kind == EnvelopeKind.Join);
                 break;
             case EnvelopeKind.Invoke when _clients.Find(envelope.Targets[0]) is { } connection:
                 _results.NoteAsked(envelope.Name!, connection.ConnectionId);

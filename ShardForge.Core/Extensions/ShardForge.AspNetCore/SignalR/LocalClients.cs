@@ -23,23 +23,22 @@ internal sealed partial class LocalClients(ILogger logger)
         lock (_gate)
         {
             foreach (string group in _clients.GetValueOrDefault(id)?.Groups.ToArray() ?? [])
-                TryChangeGroup(id, group, joins: false);
+                ChangeGroup(id, group, joins: false);
             _clients.TryRemove(id, out _);
         }
     }
 
-    /// <returns>Whether the connection is one of this copy.</returns>
-    public bool TryChangeGroup(string id, string group, bool joins)
+    /// <summary>Does nothing for a connection of another copy.</summary>
+    public void ChangeGroup(string id, string group, bool joins)
     {
         lock (_gate)
         {
             if (!_clients.TryGetValue(id, out Client? client))
-                return false;
+                return;
             if (joins && client.Groups.Add(group))
                 (_groups.GetValueOrDefault(group) ?? (_groups[group] = [])).Add(client);
             else if (!joins && client.Groups.Remove(group) && _groups[group].Remove(client) && _groups[group].Count == 0)
                 _groups.Remove(group);
-            return true;
         }
     }
 
@@ -75,6 +74,7 @@ internal sealed partial class LocalClients(ILogger logger)
                 HashSet<string> users = new(envelope.Targets, StringComparer.Ordinal);
                 return all.Where(each => each.Connection.UserIdentifier is { } user && users.Contains(user));
             case EnvelopeKind.Groups:
+                // As with .NET's own lifetime managers, a connection gets the message once for each of the groups that it is in.
                 lock (_gate)
                     return [.. envelope.Targets.SelectMany(group => _groups.GetValueOrDefault(group) ?? [])];
             default:

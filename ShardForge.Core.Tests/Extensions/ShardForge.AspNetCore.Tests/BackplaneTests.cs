@@ -1,0 +1,124 @@
+using System.Buffers;
+using System.IO.Pipelines;
+using System.Text.Json.Nodes;
+using Microsoft.AspNetCore.Connections;
+using Microsoft.AspNetCore.SignalR;
+using Microsoft.AspNetCore.SignalR.Protocol;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Testing;
+
+namespace ShardForge.Tests.AspNetCore;
+
+/// <summary>Races and failures of SignalR's backplane, with two copies on a test cluster.</summary>
+public sealed class BackplaneTests
+{
+    private static readonly TimeSpan s_hang = TimeSpan.FromMinutes(2);
+
+    private ShardForgeTestCluster _cluster = null!;
+    private ServiceProvider _first = null!, _second = null!;
+
+    private HubLifetimeManager<Relay> First => _first.GetRequiredService<HubLifetimeManager<Relay>>();
+
+    private HubLifetimeManager<Relay> Second => _second.GetRequiredService<HubLifetimeManager<Relay>>();
+
+    [SetUp]
+    public async Task StartAsync()
+    {
+        _cluster = await ShardForgeTestCluster.StartAsync();
+        (_first, _second) = (Copy(0), Copy(1));
+
+        ServiceProvider Copy(int node) => new ServiceCollection().AddLogging().AddSingleton(_cluster[node]).AddSignalR()
+            .AddShardForgeBackplane().Services.BuildServiceProvider();
+    }
+
+    [TearDown]
+    public async Task StopAsync()
+    {
+        await _first.DisposeAsync();
+        await _second.DisposeAsync();
+        await _cluster.DisposeAsync();
+    }
+
+    [Test]
+    public async Task A_removal_from_a_group_is_not_undone_by_an_earlier_join_from_another_copy()
+    {
+        Client client = await Client.ConnectAsync(First);
+        _cluster.Isolate(0);
+        await Second.AddToGroupAsync(client.Id, "room");
+        Task removal = First.RemoveFromGroupAsync(client.Id, "room");
+        _cluster.Heal();
+        await removal;
+
+        await Second.SendGroupAsync("room", "secret", []);
+        await Second.SendAllAsync("end", []);
+        Assert.That(await client.ReadToEndAsync(), Is.Empty);
+    }
+
+    [Test]
+    public async Task A_member_of_two_groups_gets_as_many_messages_as_without_a_backplane()
+    {
+        Assert.That(await SendAsync(First),
+            Is.EqualTo(await SendAsync(new DefaultHubLifetimeManager<Relay>(NullLogger<DefaultHubLifetimeManager<Relay>>.Instance)))
+                .And.Count.EqualTo(2));
+
+        static async Task<List<string>> SendAsync(HubLifetimeManager<Relay> hub)
+        {
+            Client client = await Client.ConnectAsync(hub);
+            await hub.AddToGroupAsync(client.Id, "a");
+            await hub.AddToGroupAsync(client.Id, "b");
+            await hub.SendGroupsAsync(["a", "b"], "both", []);
+            await hub.SendAllAsync("end", []);
+            return await client.ReadToEndAsync();
+        }
+    }
+
+    /// <summary>A connection of the user 1, whose messages the test reads.</summary>
+    private sealed class Client
+    {
+        private readonly Pipe _output = new();
+
+        public string Id { get; } = Guid.NewGuid().ToString();
+
+        public static async Task<Client> ConnectAsync(HubLifetimeManager<Relay> hub)
+        {
+            Client client = new();
+            Duplex transport = new(new Pipe().Reader, client._output.Writer);
+            await hub.OnConnectedAsync(new HubConnectionContext(
+                new DefaultConnectionContext(client.Id, transport, transport), new(), NullLoggerFactory.Instance)
+            {
+                Protocol = new JsonHubProtocol(),
+                UserIdentifier = "1",
+            });
+            return client;
+        }
+
+        public async Task<JsonNode> ReadAsync()
+        {
+            const byte Separator = 0x1e;
+            while (true)
+            {
+                ReadOnlySequence<byte> bytes = (await _output.Reader.ReadAsync().AsTask().WaitAsync(s_hang)).Buffer;
+                if (bytes.PositionOf(Separator) is { } end)
+                {
+                    JsonNode message = JsonNode.Parse(bytes.Slice(0, end).ToArray())!;
+                    _output.Reader.AdvanceTo(bytes.GetPosition(1, end));
+                    return message;
+                }
+
+                _output.Reader.AdvanceTo(bytes.Start, bytes.End);
+            }
+        }
+
+        /// <summary>Returns the methods that are called before <c>end</c>.</summary>
+        public async Task<List<string>> ReadToEndAsync()
+        {
+            List<string> methods = [];
+            while ((string)(await ReadAsync())["target"]! is not "end" and var method)
+                methods.Add(method);
+            return methods;
+        }
+
+        private sealed record Duplex(PipeReader Input, PipeWriter Output) : IDuplexPipe;
+    }
+}
