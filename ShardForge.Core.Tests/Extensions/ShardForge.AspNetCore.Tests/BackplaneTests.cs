@@ -73,6 +73,20 @@ public sealed class BackplaneTests
         }
     }
 
+    [Test]
+    public async Task The_copy_of_a_client_forgets_a_cancelled_call([Values] bool isOfCaller)
+    {
+        Client client = await Client.ConnectAsync(First);
+        using CancellationTokenSource cancel = new();
+        Task<int> call = (isOfCaller ? First : Second).InvokeConnectionAsync<int>(client.Id, "ask", [], cancel.Token);
+        string id = (string)(await client.ReadAsync())["invocationId"]!;
+        Assert.That(First.TryGetReturnType(id, out _), Is.True);
+
+        await cancel.CancelAsync();
+        await Assert.CatchAsync<OperationCanceledException>(() => call);
+        await Copies.UntilAsync(() => Task.FromResult(!First.TryGetReturnType(id, out _)));
+    }
+
     /// <summary>A connection of the user 1, whose messages the test reads.</summary>
     private sealed class Client
     {

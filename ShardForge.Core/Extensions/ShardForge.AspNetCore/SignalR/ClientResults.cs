@@ -54,37 +54,40 @@ internal sealed class ClientResults(Backplane backplane, IReadOnlyList<IHubProto
         finally
         {
             _calls.TryRemove(id, out _);
-            _asked.TryRemove(id, out _);
+            if (!_asked.TryRemove(id, out _) && !call.Result.Task.IsCompleted)
+                _ = TellAsync(EnvelopeKind.Cancel, id);
         }
     }
 
     public Task CompleteAsync(HubConnectionContext connection, CompletionMessage result) =>
         _asked.TryRemove(KeyValuePair.Create(result.InvocationId!, connection.ConnectionId))
-            ? AnswerAsync(EnvelopeKind.Result, result.InvocationId!,
+            ? TellAsync(EnvelopeKind.Result, result.InvocationId!,
                 new(StringComparer.Ordinal) { [connection.Protocol.Name] = connection.Protocol.GetMessageBytes(result).ToArray() })
             : Task.CompletedTask;
 
     public Task DisconnectAsync(string connectionId) => Task.WhenAll(_asked
-        .Where(each => each.Value == connectionId && _asked.TryRemove(each)).Select(each => AnswerAsync(EnvelopeKind.Result, each.Key)));
+        .Where(each => each.Value == connectionId && _asked.TryRemove(each)).Select(each => TellAsync(EnvelopeKind.Result, each.Key)));
 
     public void Receive(Envelope envelope)
     {
         if (envelope.Kind == EnvelopeKind.Probe && IsAsked(envelope.Name!))
-            _ = AnswerAsync(EnvelopeKind.Waiting, envelope.Name!);
+            _ = TellAsync(EnvelopeKind.Waiting, envelope.Name!);
         else if (envelope.Kind == EnvelopeKind.Waiting)
             _calls.GetValueOrDefault(envelope.Name!)?.Hear();
         else if (envelope.Kind == EnvelopeKind.Result)
             _calls.GetValueOrDefault(envelope.Name!)?.Result.TrySetResult(envelope.Messages);
+        else if (envelope.Kind == EnvelopeKind.Cancel)
+            _asked.TryRemove(envelope.Name!, out _);
     }
 
-    // If the answer cannot be sent, the caller fails for the silence.
-    private async Task AnswerAsync(EnvelopeKind kind, string id, Dictionary<string, byte[]>? messages = null)
+    // If an answer cannot be sent, the caller fails for the silence. If a cancellation cannot, the call ends with its connection.
+    private async Task TellAsync(EnvelopeKind kind, string id, Dictionary<string, byte[]>? messages = null)
     {
-        Envelope answer = new(kind, []) { Name = id, Messages = messages };
+        Envelope envelope = new(kind, []) { Name = id, Messages = messages };
         if (_calls.ContainsKey(id))
-            Receive(answer);
+            Receive(envelope);
         else
-            await backplane.SendAsync(answer, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            await backplane.SendAsync(envelope, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 
     private sealed class Call

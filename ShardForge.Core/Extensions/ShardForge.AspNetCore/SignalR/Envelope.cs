@@ -21,6 +21,9 @@ internal enum EnvelopeKind
     /// <summary>The caller asks whether a copy still waits for the result, and that copy answers.</summary>
     Probe = 8,
     Waiting = 9,
+
+    /// <summary>The caller no longer waits for the result.</summary>
+    Cancel = 10,
 }
 
 /// <summary>One message between the copies.</summary>
