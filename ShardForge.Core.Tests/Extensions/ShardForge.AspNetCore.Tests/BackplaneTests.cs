@@ -87,6 +87,43 @@ public sealed class BackplaneTests
         await Copies.UntilAsync(() => Task.FromResult(!First.TryGetReturnType(id, out _)));
     }
 
+    [Test]
+    public async Task Sends_without_a_majority_fail_however_many_are_queued()
+    {
+        Client client = await Client.ConnectAsync(Second);
+        Task[] sends = await QueueWithoutMajorityAsync(count: 50, bytes: 100_000);
+        await Task.WhenAny(Task.WhenAll(sends)).WaitAsync(s_hang);
+        Assert.That(sends.Select(static each => each.IsFaulted), Is.All.True);
+        Assert.That(sends[^1].Exception!.InnerException, Is.TypeOf<IOException>());
+
+        _cluster.Heal();
+        await First.SendAllAsync("end", []);
+        Assert.That(await client.ReadToEndAsync(), Has.None.EqualTo($"{sends.Length - 1}"));
+    }
+
+    [Test]
+    public async Task A_send_is_refused_when_too_many_bytes_are_queued()
+    {
+        Task[] sends = await QueueWithoutMajorityAsync(count: 30, bytes: 4_000_000);
+        Assert.That(sends[^1].Exception?.InnerException, Is.TypeOf<IOException>().With.Message.Contains("128 MiB"));
+    }
+
+    [Test]
+    public async Task A_copy_without_a_majority_stops_however_many_sends_are_queued()
+    {
+        Task[] sends = await QueueWithoutMajorityAsync(count: 50, bytes: 100_000);
+        await _first.DisposeAsync().AsTask().WaitAsync(s_hang);
+        await Assert.ThrowsAsync<IOException>(() => sends[^1]);
+    }
+
+    private async Task<Task[]> QueueWithoutMajorityAsync(int count, int bytes)
+    {
+        await First.SendAllAsync("open", []);
+        _cluster.Isolate(0);
+        string text = new('x', bytes);
+        return [.. Enumerable.Range(0, count).Select(each => First.SendAllAsync($"{each}", [text]))];
+    }
+
     /// <summary>A connection of the user 1, whose messages the test reads.</summary>
     private sealed class Client
     {
