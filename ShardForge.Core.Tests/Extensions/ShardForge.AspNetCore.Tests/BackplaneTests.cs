@@ -116,6 +116,20 @@ public sealed class BackplaneTests
         await Assert.ThrowsAsync<IOException>(() => sends[^1]);
     }
 
+    [TestCase("red", "red", null, true)]
+    [TestCase("red", "blue", null, false)]
+    [TestCase("common red", "common blue", null, false)]
+    [TestCase("red jobs", "jobs red", null, true)]
+    [TestCase("red jobs", "red", "red", true)]
+    public async Task Hosts_share_a_hub_only_if_they_have_the_same_databases(string first, string second, string? given, bool isShared)
+    {
+        await using Tenant one = new(_cluster[0], first, given), other = new(_cluster[1], second);
+        Client client = await Client.ConnectAsync(other.Hub);
+        await one.Hub.SendUserAsync("1", "private", []);
+        await other.Hub.SendAllAsync("end", []);
+        Assert.That(await client.ReadToEndAsync(), Has.Count.EqualTo(isShared ? 1 : 0));
+    }
+
     private async Task<Task[]> QueueWithoutMajorityAsync(int count, int bytes)
     {
         await First.SendAllAsync("open", []);

@@ -170,6 +170,26 @@ public sealed class CacheTests
         Task<string?> PeekAsync() => First.GetOrCreateAsync("key", static _ => ValueTask.FromResult<string?>(null), peek).AsTask();
     }
 
+    [TestCase("red", "first")]
+    [TestCase("blue", "second")]
+    public async Task Hosts_share_cached_values_only_if_they_have_the_same_databases(string database, string expected)
+    {
+        await using Tenant one = new(_cluster[0], "red"), other = new(_cluster[1], database);
+        await GetAsync(one.Cache, "first");
+        await RequestAsync(one.Services, "first");
+        Assert.That(await GetAsync(other.Cache, "second"), Is.EqualTo(expected));
+        Assert.That(await RequestAsync(other.Services, "second"), Is.EqualTo(expected));
+    }
+
+    [Test]
+    public async Task A_worker_removes_a_value_of_a_service_that_has_more_databases()
+    {
+        await using Tenant service = new(_cluster[0], "red jobs"), worker = new(_cluster[1], "red");
+        await service.Cache.SetAsync("key", "old");
+        await worker.Cache.RemoveAsync("key");
+        await Copies.UntilAsync(async () => await GetAsync(service.Cache, "new") == "new");
+    }
+
     [Test]
     public async Task A_response_whose_tag_is_evicted_while_it_is_rendered_is_not_served([Values] bool looksUp)
     {

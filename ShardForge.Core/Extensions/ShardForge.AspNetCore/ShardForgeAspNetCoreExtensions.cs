@@ -13,12 +13,19 @@ public static class ShardForgeAspNetCoreExtensions
 {
     /// <summary>Delivers the messages of all hubs to the clients of all copies, in order and also across a failover.</summary>
     /// <param name="signalR">The result of <c>AddSignalR</c>.</param>
+    /// <param name="database">
+    /// The database whose programs share their hubs. Null, the default, means all databases of the connection strings that
+    /// <c>AddShardForge</c> has set, or else the default database.
+    /// </param>
     /// <returns><paramref name="signalR"/>.</returns>
-    /// <remarks>Programs of one cluster share a hub if its class has the same full name in each.</remarks>
+    /// <remarks>Programs of one cluster share a hub if they have the same databases, and its class has the same full name.</remarks>
     /// <example><code>builder.Services.AddSignalR().AddShardForgeBackplane();</code></example>
-    public static ISignalRServerBuilder AddShardForgeBackplane(this ISignalRServerBuilder signalR)
+    public static ISignalRServerBuilder AddShardForgeBackplane(this ISignalRServerBuilder signalR, string? database = null)
     {
         ArgumentNullException.ThrowIfNull(signalR);
+        if (database is not null)
+            ArgumentException.ThrowIfNullOrWhiteSpace(database);
+        signalR.Services.AddSingleton(new BackplaneScope(database));
         signalR.Services.TryAddSingleton<SharedKeys>();
         signalR.Services.AddSingleton(typeof(HubLifetimeManager<>), typeof(ClusterHubLifetimeManager<>));
         return signalR;

@@ -1,5 +1,7 @@
+using System.Data.Common;
 using System.Text;
 using System.Transactions;
+using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
@@ -12,6 +14,7 @@ namespace ShardForge.AspNetCore;
 internal sealed class SharedKeys(IServiceProvider services)
 {
     private const int WriteAttemptsMax = 3;
+    private const string ConnectionStrings = "ConnectionStrings", DefaultDatabase = "postgres";
 
     // Tests that have a database each must not see each other's messages and cached responses.
     private readonly string _root = services.GetService<ShardForgeTestDatabase>() is { } test ? $"aspnetcore/{test.Name}/" : "aspnetcore/";
@@ -22,6 +25,9 @@ internal sealed class SharedKeys(IServiceProvider services)
     public ILogger Logger { get; } = services.GetService<ILoggerFactory>()?.CreateLogger("ShardForge.AspNetCore") ?? NullLogger.Instance;
 
     public string Application { get; } = services.GetService<IHostEnvironment>()?.ApplicationName ?? "";
+
+    /// <summary>The databases of the host, as a part of a key. It keeps apart the tenants of a program that runs once for each.</summary>
+    public string Databases { get; } = PathOf(FindDatabases(services.GetService<IConfiguration>()));
 
     /// <summary>The application's clock, for the expiry of cached values. Waits for the cluster use the machine's, as leases do.</summary>
     public TimeProvider Time { get; } = services.GetService<TimeProvider>() ?? TimeProvider.System;
@@ -34,6 +40,10 @@ internal sealed class SharedKeys(IServiceProvider services)
             running = Task.Run(loop, CancellationToken.None);
         return running;
     }
+
+    public static string PathOf(IEnumerable<string> databases) => string.Join(',',
+        databases.DefaultIfEmpty(DefaultDatabase).Distinct(StringComparer.Ordinal).Order(StringComparer.Ordinal)
+            .Select(Uri.EscapeDataString));
 
     public byte[] KeyOf(string path) => Encoding.UTF8.GetBytes(_root + path);
 
@@ -71,6 +81,20 @@ internal sealed class SharedKeys(IServiceProvider services)
             catch (ShardForgeException error) when (error.IsTransient && attempt < WriteAttemptsMax)
             {
                 // Nothing was written, and the attempt has waited for a leader.
+            }
+        }
+    }
+
+    // Each call of AddShardForge adds a provider with one connection string. The strings of other providers lead to other servers.
+    private static IEnumerable<string> FindDatabases(IConfiguration? configuration)
+    {
+        foreach (IConfigurationProvider provider in (configuration as IConfigurationRoot)?.Providers ?? [])
+        {
+            if (provider.GetType().Assembly == typeof(ShardForgeCluster).Assembly
+                && provider.GetChildKeys([], ConnectionStrings).FirstOrDefault() is { } name
+                && provider.TryGet(ConfigurationPath.Combine(ConnectionStrings, name), out string? text))
+            {
+                yield return (string)new DbConnectionStringBuilder { ConnectionString = text }["Database"];
             }
         }
     }

@@ -13,14 +13,14 @@ internal sealed record TaggedValue(ReadOnlyMemory<byte> Bytes, TagVersion[] Tags
 /// <summary>Cached values in the cluster, which one write for each tag invalidates, however many have that tag.</summary>
 /// <remarks>
 /// <code>
-/// {cache}/tag/{tag}                    version:16             a new random one at each removal; a missing key is the empty version
-/// {cache}/value/{application}/{key}    format:1 expiry:8 count:4 (tag:16 version:16)* bytes
+/// {cache}/tag/{tag}                                version:16    a new random one at each removal; a missing key is the empty version
+/// {cache}/value/{databases}/{application}/{key}    format:1 expiry:8 count:4 (tag:16 version:16)* bytes
 /// </code>
 /// A value is valid while all its tags have the versions that it was stored with. Those are read before the value is loaded, so a removal
 /// during the load invalidates it too, and no clocks are compared. A version outlives every value, so that the empty version cannot return
 /// for a value that had it.
-/// <para>Programs have their own values but share tags. A worker can so evict for a service, and never answers with the service's value.
-/// </para>
+/// <para>Programs and tenants have their own values but share tags. A worker can so evict for a service, whichever databases each has, and
+/// never answers with the service's value.</para>
 /// </remarks>
 internal sealed partial class TaggedStore(SharedKeys keys, string cache)
 {
@@ -69,7 +69,7 @@ internal sealed partial class TaggedStore(SharedKeys keys, string cache)
 
     public void ReportBypass(Exception error) => LogBypassed(keys.Logger, cache, error);
 
-    private byte[] KeyOfValue(string key) => keys.KeyOf($"{cache}/value/{keys.Application}/{Hash(key):N}");
+    private byte[] KeyOfValue(string key) => keys.KeyOf($"{cache}/value/{keys.Databases}/{keys.Application}/{Hash(key):N}");
 
     private ReadOnlyMemory<byte> KeyOfTag(Guid tag) => keys.KeyOf($"{TagsPath}{tag:N}");
 

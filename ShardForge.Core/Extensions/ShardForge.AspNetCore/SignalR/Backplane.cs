@@ -8,7 +8,7 @@ namespace ShardForge.AspNetCore.SignalR;
 /// <summary>Carries the envelopes of one hub to all copies, this one included, once each and in one order.</summary>
 /// <remarks>
 /// <code>
-/// signalr/{hub}/{copy}    one envelope in JSON on each line
+/// signalr/{databases}/{hub}/{copy}    one envelope in JSON on each line
 /// </code>
 /// Each copy overwrites its own key, and the change feed delivers every version. Unlike <c>notify</c>, that has no limit of 8,000 bytes,
 /// and resumes where it was. One write is in flight at a time, which keeps a copy's order, and takes all envelopes that have queued.
@@ -32,10 +32,10 @@ internal sealed class Backplane : IAsyncDisposable
     private readonly Task _writer;
     private long _queuedBytes;
 
-    public Backplane(SharedKeys keys, string hub, Action<Envelope> receive, Action reportGap)
+    public Backplane(SharedKeys keys, string path, Action<Envelope> receive, Action reportGap)
     {
-        (_keys, _key, _receive) = (keys, keys.KeyOf($"signalr/{hub}/{Guid.NewGuid():N}"), receive);
-        _feed = new Subscription(keys, $"signalr/{hub}/", Receive, reportGap);
+        (_keys, _key, _receive) = (keys, keys.KeyOf($"signalr/{path}/{Guid.NewGuid():N}"), receive);
+        _feed = new Subscription(keys, $"signalr/{path}/", Receive, reportGap);
         _writer = SharedKeys.StartLoop(WriteAsync);
     }
 

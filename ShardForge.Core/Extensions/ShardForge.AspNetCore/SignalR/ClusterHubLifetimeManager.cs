@@ -19,13 +19,14 @@ internal sealed class ClusterHubLifetimeManager<THub> : HubLifetimeManager<THub>
     private readonly Backplane _backplane;
     private readonly ClientResults _results;
 
-    public ClusterHubLifetimeManager(
-        SharedKeys keys, IHubProtocolResolver resolver, IOptions<HubOptions> common, IOptions<HubOptions<THub>> own)
+    public ClusterHubLifetimeManager(SharedKeys keys, BackplaneScope scope, IHubProtocolResolver resolver, IOptions<HubOptions> common,
+        IOptions<HubOptions<THub>> own)
     {
         IList<string>? supported = own.Value.SupportedProtocols ?? common.Value.SupportedProtocols;
         _protocols = [.. resolver.AllProtocols.Where(each => supported?.Contains(each.Name, StringComparer.OrdinalIgnoreCase) != false)];
         _clients = new LocalClients(keys.Logger);
-        _backplane = new Backplane(keys, typeof(THub).ToString(), Receive, () => _clients.CloseAll("this copy was cut off for too long"));
+        string path = $"{(scope.Database is { } given ? SharedKeys.PathOf([given]) : keys.Databases)}/{typeof(THub)}";
+        _backplane = new Backplane(keys, path, Receive, () => _clients.CloseAll("this copy was cut off for too long"));
         _results = new ClientResults(_backplane, _protocols);
     }
 
