@@ -131,15 +131,15 @@ create table made (id int primary key, a int unique, note text); insert into mad
 alter table made add column b int default 0; drop table made
 
 -- create index: 100, 1000000
--- before: drop table if exists copied; create table copied as select id, amount from orders where id <= {n}
+-- before: drop table if exists copied; create table copied {quiet} as select id, amount from orders where id <= {n}
 create index built on copied (amount); drop index built
 
 -- create a GIN index: 10, 100000
--- before: drop table if exists copied; create table copied as select id, words from documents where id <= {n}
+-- before: drop table if exists copied; create table copied {quiet} as select id, words from documents where id <= {n}
 create index built on copied using gin (words); drop index built
 
 -- analyze: 100, 1000000
--- before: drop table if exists copied; create table copied as select id, status, amount from orders where id <= {n}
+-- before: drop table if exists copied; create table copied {quiet} as select id, status, amount from orders where id <= {n}
 analyze copied
 
 -- catalog query: 1, 100

@@ -51,7 +51,7 @@ internal sealed class SqlFeature
     public static string Read(string name)
     {
         using StreamReader reader = new(typeof(SqlFeature).Assembly.GetManifestResourceStream($"Features.{name}.sql")!);
-        return reader.ReadToEnd();
+        return reader.ReadToEnd().Replace("{quiet}", "with (autovacuum_enabled = false)", StringComparison.Ordinal);
     }
 
     public static IEnumerable<SqlFeature> All(int rows, int seed) =>
