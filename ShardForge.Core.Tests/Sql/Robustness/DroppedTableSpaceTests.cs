@@ -131,6 +131,20 @@ public sealed class DroppedTableSpaceTests
         Assert.That(await cluster[0].RunAsync(Kept), Is.EqualTo($"{Rows}|{Rows * (Rows + 1) / 2}"));
     }
 
+    [TestCase(5_000, false)]
+    [TestCase(70_000, true)]
+    public async Task A_table_of_many_narrow_rows_is_erased_although_it_has_few_bytes(int rows, bool isErased)
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(s_options with { Nodes = 1 });
+        await cluster[0].RunAsync($"create table narrow as select i from generate_series(1, {rows}) i");
+        await cluster[0].RunAsync("drop table narrow");
+
+        await cluster[0].Changes().Dropped.SweepAllAsync(CancellationToken.None);
+        Timestamp now = await cluster[0].Node.Client.TakeTimestampAsync(CancellationToken.None);
+        Assert.That(await cluster[0].Changes().Dropped.TryEraseUpToAsync(now, CancellationToken.None), Is.Not.EqualTo(isErased),
+            "an erasure waits for the history window");
+    }
+
     private static PlacedRange AllTables => new(NamespaceKey.Prefix(KeyNamespace.Tables, []), SlotRange.All);
 
     // Less than the margin stays free, so the node refuses puts and still has its reserve.

@@ -39,6 +39,9 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     // The size from which a range is erased instead of deleted, and the same while a disk is full.
     private const long LargeBytes = 16 * 1024 * 1024, LargeBytesOnFullDisk = 64 * 1024;
 
+    // A key counts as this much more, because its tombstone costs about as much as an erasure's rewriting of that many bytes.
+    private const int TombstoneCostBytes = 256;
+
     private const long SmallErasureMillisecondsMax = 3_600_000;
 
     private static readonly TimeSpan s_secondSweepAfter = TransactionOptions.PatientTimeoutMax + TimeSpan.FromHours(1);
@@ -238,7 +241,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     }
 
     /// <summary>Deletes the keys of a range. The last ones stay in <paramref name="keys"/>, which the caller flushes.</summary>
-    /// <returns>The bytes deleted, or null if the range has turned out to be large, so that the rest of it is to be erased.</returns>
+    /// <returns>The cost in bytes, or null if the range has turned out to be large, so that the rest of it is to be erased.</returns>
     private async Task<long?> TryDeleteAsync(byte[] prefix, SortedSet<byte[]> keys, ShardRoute[] lost, CancellationToken cancellationToken)
     {
         TransactionContext context = _client.Context;
@@ -247,7 +250,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         await foreach ((byte[] key, byte[] value) in ScanAsync(prefix, lost, cancellationToken).ConfigureAwait(false))
         {
             bool isBatchFull = keys.Count + 1 >= KeysAtOnce;
-            if ((bytes += key.Length + value.Length) > bytesMax
+            if ((bytes += CostOf(key, value, bytesMax)) > bytesMax
                 || (isBatchFull && !isMeasured && await IsLargerAsync(prefix, bytesMax, lost, cancellationToken).ConfigureAwait(false)))
             {
                 keys.RemoveWhere(each => NamespaceKey.BytesOf(each).StartsWith(prefix));
@@ -267,12 +270,16 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         long FindBytesMax() => context.IsAnyDiskFull() ? LargeBytesOnFullDisk : LargeBytes;
     }
 
+    // On a full disk only the space counts.
+    private static int CostOf(byte[] key, byte[] value, long bytesMax) =>
+        key.Length + value.Length + (bytesMax == LargeBytes ? TombstoneCostBytes : 0);
+
     // Reading ahead costs far less than tombstones for keys that are erased anyway.
     private ValueTask<bool> IsLargerAsync(byte[] prefix, long bytesMax, ShardRoute[] lost, CancellationToken cancellationToken)
     {
         long bytes = 0;
         return ScanAsync(prefix, lost, cancellationToken)
-            .AnyAsync(entry => (bytes += entry.Key.Length + entry.Value.Length) > bytesMax, cancellationToken);
+            .AnyAsync(entry => (bytes += CostOf(entry.Key, entry.Value, bytesMax)) > bytesMax, cancellationToken);
     }
 
     private IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(byte[] prefix, ShardRoute[] lost, CancellationToken cancellationToken)
