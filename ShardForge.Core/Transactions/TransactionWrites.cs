@@ -15,6 +15,9 @@ internal sealed class TransactionWrites(Limits limits)
 {
     private const int RecentSavepointsMax = 8;
 
+    // Most statements set a savepoint, and few roll back. So a savepoint leaves this many writes unordered, which a rollback orders again.
+    private const int UnorderedMax = 64;
+
     // Guards the ordering of the journal's writes, which any reader may begin. Lookups of single keys then do not use _writes.
     private readonly Lock _ordering = new();
     private SortedMapEditor? _writes;
@@ -33,7 +36,7 @@ internal sealed class TransactionWrites(Limits limits)
 
     // Once writes are staged, savepoints no longer keep the buffer, or those that are never released would keep all of them in memory.
     // Only the latest ones, to which most rollbacks go, have it here.
-    private List<(long Number, SortedMap Writes)>? _recent;
+    private List<(long Number, Ordered? Writes)>? _recent;
     private Dictionary<byte[], RecalledWrite>? _recalled;
     private long _stagedCount, _recalledBytes, _deleteCount;
     private ScanHeads? _heads;
@@ -215,8 +218,18 @@ internal sealed class TransactionWrites(Limits limits)
         _savepointCount++;
         if (_recent?.Count == RecentSavepointsMax)
             _recent.RemoveAt(0);
-        _recent?.Add((_savepointCount, Current));
-        return new(Staged is null ? Current : null, _savepointCount, Staged, _unstageable?.ToMap() ?? SortedMap.Empty);
+        Ordered writes = OrderMost();
+        _recent?.Add((_savepointCount, writes));
+        return new(Staged is null ? writes : null, _savepointCount, Staged, _unstageable?.ToMap() ?? SortedMap.Empty);
+    }
+
+    private Ordered OrderMost()
+    {
+        lock (_ordering)
+        {
+            return (Journal?.Count ?? 0) - _orderedCount is > 0 and <= UnorderedMax and int left
+                ? new(_writes?.ToMap() ?? SortedMap.Empty, left) : new(Current, Left: 0);
+        }
     }
 
     /// <summary>Discards the writes made since a savepoint.</summary>
@@ -234,9 +247,12 @@ internal sealed class TransactionWrites(Limits limits)
         _unstageable?.Reset(savepoint.Unstageable);
 
         // Without the map of that moment, the journal is put in order again when that is needed.
-        _current = savepoint.Staged == Staged ? savepoint.Writes ?? _recent?.Find(each => each.Number == savepoint.Number).Writes : null;
-        _writes?.Reset(_current ?? savepoint.Unstageable);
-        _orderedCount = _current is null ? 0 : Journal?.Count ?? 0;
+        int count = Journal?.Count ?? 0;
+        Ordered? known =
+            savepoint.Staged == Staged ? savepoint.Writes ?? _recent?.Find(each => each.Number == savepoint.Number).Writes : null;
+        (SortedMap map, int left) = known ?? new(savepoint.Unstageable, count);
+        _writes?.Reset(map);
+        (_current, _orderedCount) = (left == 0 ? map : null, count - left);
         return true;
     }
 
@@ -283,5 +299,8 @@ internal sealed class TransactionWrites(Limits limits)
     }
 
     /// <summary>The buffered writes at a savepoint. <paramref name="Number"/> rises from one savepoint to the next.</summary>
-    public sealed record Savepoint(SortedMap? Writes, long Number, StagedView? Staged, SortedMap Unstageable);
+    public sealed record Savepoint(Ordered? Writes, long Number, StagedView? Staged, SortedMap Unstageable);
+
+    /// <summary>All buffered writes in key order, except the last <paramref name="Left"/> of the journal.</summary>
+    public readonly record struct Ordered(SortedMap Map, int Left);
 }
