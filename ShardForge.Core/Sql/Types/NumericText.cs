@@ -7,6 +7,8 @@ namespace ShardForge.Sql.Types;
 /// <summary>Parses and formats <c>numeric</c> values.</summary>
 internal static class NumericText
 {
+    public const int ShortDigitsMax = 20;
+
     private const int ExponentMax = 140_000;
 
     // BigInteger.ToString takes quadratic time. Up to this many digits, it is still as fast as divide and conquer.
@@ -14,15 +16,16 @@ internal static class NumericText
 
     public static string Format(BigInteger digits, int places)
     {
-        string text = DigitsOf(BigInteger.Abs(digits));
-        if (places > 0)
-        {
-            text = text.PadLeft(places + 1, '0');
-            text = $"{text.AsSpan(0, text.Length - places)}.{text.AsSpan(text.Length - places)}";
-        }
-
-        return digits.Sign < 0 ? "-" + text : text;
+        ReadOnlySpan<char> text = DigitsOf(BigInteger.Abs(digits), stackalloc char[ShortDigitsMax]), sign = digits.Sign < 0 ? "-" : "";
+        return places <= 0 ? string.Concat(sign, text)
+            : text.Length > places ? string.Concat(sign, text[..^places], ".", text[^places..])
+            : string.Concat(sign, "0.", new string('0', places - text.Length), text);
     }
+
+    /// <summary>Returns the digits in <paramref name="room"/> if they are few, and otherwise in a new string.</summary>
+    public static ReadOnlySpan<char> DigitsOf(BigInteger size, Span<char> room) =>
+        size <= ulong.MaxValue && ((ulong)size).TryFormat(room, out int count, default, CultureInfo.InvariantCulture)
+            ? room[..count] : DigitsOf(size);
 
     public static string DigitsOf(BigInteger size)
     {

@@ -33,15 +33,13 @@ internal static class NumericKey
 
         key.Write([value.Sign > 0 ? Positive : Negative]);
         int start = key.WrittenCount;
-        string digits = NumericText.DigitsOf(BigInteger.Abs(value.Digits));
+        ReadOnlySpan<char> digits = NumericText.DigitsOf(BigInteger.Abs(value.Digits), stackalloc char[NumericText.ShortDigitsMax]);
         int pointAt = digits.Length - value.DecimalPlaces;                     // digits before the point; if negative, zeros after it
         int exponent = (int)Math.Ceiling(pointAt / 2.0);
-        if (pointAt % 2 != 0)
-            digits = "0" + digits;
         digits = digits.TrimEnd('0');
         KeyEncoding.AppendInteger(key, exponent);
-        for (int i = 0; i < digits.Length; i += 2)
-            key.Write([(byte)(((digits[i] - '0') * 10) + (i + 1 < digits.Length ? digits[i + 1] - '0' : 0) + PairOffset)]);
+        for (int i = pointAt % 2 == 0 ? 0 : -1; i < digits.Length; i += 2)
+            key.Write([(byte)((i < 0 ? 0 : (digits[i] - '0') * 10) + (i + 1 < digits.Length ? digits[i + 1] - '0' : 0) + PairOffset)]);
         key.Write([End]);
         if (value.Sign < 0)
             KeyEncoding.Complement(key, start);

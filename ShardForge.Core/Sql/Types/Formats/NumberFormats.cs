@@ -148,13 +148,18 @@ internal sealed class NumericFormat : TypeFormat
 
         // Pad the fraction to whole groups of four digits.
         int groups = (number.DecimalPlaces + 3) / 4;
-        string text = number.Sign == 0 ? ""
-            : NumericText.DigitsOf(BigInteger.Abs(number.Digits)) + new string('0', (groups * GroupDigits) - number.DecimalPlaces);
-        int all = (text.Length + GroupDigits - 1) / GroupDigits;
-        int count = all - ((text.Length - text.AsSpan().TrimEnd('0').Length) / GroupDigits);
+        ReadOnlySpan<char> text = NumericText.DigitsOf(BigInteger.Abs(number.Digits), stackalloc char[NumericText.ShortDigitsMax]);
+        int length = number.Sign == 0 ? 0 : text.Length + (groups * GroupDigits) - number.DecimalPlaces;
+        int all = (length + GroupDigits - 1) / GroupDigits;
+        int count = all - ((length - text.TrimEnd('0').Length) / GroupDigits);
         WriteHeader(output, count, all == 0 ? 0 : all - groups - 1, number.Sign < 0 ? NegativeSign : (ushort)0, number.DecimalPlaces);
-        for (int i = 0, end = text.Length - ((all - 1) * GroupDigits); i < count; i++, end += GroupDigits)
-            WriteDigit(output, ushort.Parse(text.AsSpan(Math.Max(0, end - GroupDigits)..end), CultureInfo.InvariantCulture));
+        for (int i = 0, end = length - ((all - 1) * GroupDigits); i < count; i++, end += GroupDigits)
+        {
+            int group = 0;
+            for (int at = Math.Max(0, end - GroupDigits); at < end; at++)
+                group = (10 * group) + (at < text.Length ? text[at] - '0' : 0);
+            WriteDigit(output, (ushort)group);
+        }
     }
 
     private static void WriteHeader(IBufferWriter<byte> output, int count, int weight, ushort sign, int places)

@@ -13,7 +13,7 @@ namespace ShardForge.Sql.Types.TextSearch;
 /// </code></remarks>
 internal sealed class TsVectorFormat : TypeFormat, IKeyedFormat
 {
-    private const int WeightShift = 14;
+    private const int WeightShift = 14, FirstEntries = 3;
 
     public override SqlValue Parse(string text, EvaluationContext context)
     {
@@ -108,19 +108,23 @@ internal sealed class TsVectorFormat : TypeFormat, IKeyedFormat
         return bytes.IsEmpty ? builder.Build() : throw InvalidBinary("there are bytes after the tsvector");
     }
 
-    public override int Compare(SqlValue left, SqlValue right) =>
-        left.Bytes.AsSpan().SequenceEqual(right.Bytes) ? 0 : KeyOf(left).AsSpan().SequenceCompareTo(KeyOf(right));
+    // Most vectors differ in their size or their first entries.
+    public override int Compare(SqlValue left, SqlValue right) => left.Bytes.AsSpan().SequenceEqual(right.Bytes) ? 0
+        : KeyOf(left, FirstEntries).SequenceCompareTo(KeyOf(right, FirstEntries)) is not 0 and int order ? order
+        : KeyOf(left, int.MaxValue).SequenceCompareTo(KeyOf(right, int.MaxValue));
 
     public override int Hash(SqlValue value) => ByteOrder.Instance.GetHashCode(value.Bytes);
 
     /// <summary>Orders as PostgreSQL does: by size, then by entries, of which those with more and later positions come first.</summary>
-    public byte[] KeyOf(SqlValue value)
+    public byte[] KeyOf(SqlValue value) => KeyOf(value, int.MaxValue).ToArray();
+
+    private static ReadOnlySpan<byte> KeyOf(SqlValue value, int entriesMax)
     {
         TsVector vector = new(value.Bytes);
-        ArrayBufferWriter<byte> key = new();
+        ArrayBufferWriter<byte> key = new(16 * (1 + Math.Min(vector.Count, entriesMax)));
         key.WriteInt32(vector.MeasureAsPostgres() + (sizeof(int) * vector.Count));
         key.WriteInt32(vector.Count);
-        for (int i = 0; i < vector.Count; i++)
+        for (int i = 0; i < Math.Min(vector.Count, entriesMax); i++)
         {
             PositionReader positions = vector.PositionsAt(i);
             key.Write([(byte)(positions.IsEmpty ? 4 : 3)]);
@@ -130,6 +134,6 @@ internal sealed class TsVectorFormat : TypeFormat, IKeyedFormat
                 key.WriteInt16(~((position << 2) | weight));
         }
 
-        return key.WrittenSpan.ToArray();
+        return key.WrittenSpan;
     }
 }
