@@ -33,6 +33,9 @@ internal sealed class BatchedLookup(TableScanNode scan, StatementRun run) : IRan
     private const int WindowMin = 8, WindowMax = 64, RequestsMax = 1_024, RangeBytesMax = 64 * 1024, FirstRowCount = 256;
     private const int AllEntriesMax = 16_384, KeptKeysMax = 65_536, KeptBytesMax = 16 * 1024 * 1024;
 
+    // A row from this node's replicas costs less to read again than to keep through a garbage collection.
+    private const int KeptLocalKeysMax = 1_024;
+
     // If this many ranges in a row are read without waiting, the data is on this node, and reading ahead gains nothing.
     private const int LocalReadsMax = 8;
 
@@ -56,7 +59,7 @@ internal sealed class BatchedLookup(TableScanNode scan, StatementRun run) : IRan
     public (int Count, long Bytes) Size { get; private set; }
 
     /// <summary>Whether no more rows should be kept for later lookups.</summary>
-    public bool HasManyRows => _expected.Count > KeptKeysMax || HasLargeRows;
+    public bool HasManyRows => _expected.Count > (scan.HasRemoteShards(run) ? KeptKeysMax : KeptLocalKeysMax) || HasLargeRows;
 
     private bool HasLargeRows => _rowBytes > PlanNode.BatchBytesMax && _rowBytes > Math.Min(KeptBytesMax, run.Memory.WorkBytes);
 

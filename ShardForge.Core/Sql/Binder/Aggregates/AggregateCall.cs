@@ -53,10 +53,12 @@ internal sealed class AggregateCall
     /// <summary>
     /// Whether the result is independent of the input order. Floating-point sums are not, because rounding depends on the order.
     /// </summary>
-    public bool IsOrderFree => OrderBy.Count > 0
-        || (Function.Name is "count" or "min" or "max" or "bool_and" or "bool_or" or "every" or "bit_and" or "bit_or" or "bit_xor")
-        || (Function.Name is "sum" or "avg"
-            && Arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8));
+    public bool IsOrderFree => OrderBy.Count > 0 || IsCommutative(Function, Arguments);
+
+    public static bool IsCommutative(SqlFunction function, IReadOnlyList<BoundExpression> arguments) =>
+        (function.Name is "count" or "min" or "max" or "bool_and" or "bool_or" or "every" or "bit_and" or "bit_or" or "bit_xor")
+        || (function.Name is "sum" or "avg"
+            && arguments.All(static argument => argument.Type != SqlTypes.Float4 && argument.Type != SqlTypes.Float8));
 
     /// <summary>The type of the partial state if the aggregate supports partial aggregation on any thread, and null otherwise.</summary>
     public SqlType? PartialType => !IsDistinct && OrderBy.Count == 0 && PureExpressions.AreStable(Arguments)

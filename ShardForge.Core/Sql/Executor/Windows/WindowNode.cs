@@ -1,6 +1,8 @@
 using ShardForge.Sql.Binder.Aggregates;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Executor.Pushdown;
+using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Overloads;
 
@@ -32,7 +34,17 @@ internal sealed class WindowNode(PlanNode input, WindowCall call, bool isSorted)
 
     public override string Describe() => "WindowAgg";
 
-    public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
+    // Without keys all rows are peers, so only a ROWS frame or the function itself could show their order.
+    private bool IsOrderFree => call is { PartitionBy: [], OrderBy: [], Frame.Unit: not FrameUnit.Rows } && IsStable
+        && AggregateCall.IsCommutative(call.Function, call.Arguments);
+
+    public override IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed) =>
+        ComputeAsync(run, seed, isInAnyOrder: false);
+
+    protected override IAsyncEnumerable<List<SqlValue[]>> RunThroughAsync(RowStage stage, StatementRun run, SqlValue[] seed) =>
+        stage.ApplyAsync(ComputeAsync(run, seed, IsOrderFree), run);
+
+    private async IAsyncEnumerable<List<SqlValue[]>> ComputeAsync(StatementRun run, SqlValue[] seed, bool isInAnyOrder)
     {
         using StatementMemory.Share memory = run.Memory.Open();
         using WindowRows stored = new(run);
@@ -41,7 +53,8 @@ internal sealed class WindowNode(PlanNode input, WindowCall call, bool isSorted)
         WindowPartition partition = new(call, stored, memory, run);
         List<SqlValue[]> done = [];
         long doneBytes = 0, doneBytesMax = run.Memory.BatchBytes;
-        await foreach (List<SqlValue[]> rows in _sorted.ReadAsync(run, seed).ConfigureAwait(false))
+        IAsyncEnumerable<List<SqlValue[]>> batches = isInAnyOrder ? _sorted.ReadInAnyOrderAsync(run, seed) : _sorted.ReadAsync(run, seed);
+        await foreach (List<SqlValue[]> rows in batches.ConfigureAwait(false))
         {
             foreach (SqlValue[] row in rows)
             {
