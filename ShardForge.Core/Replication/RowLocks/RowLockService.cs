@@ -90,9 +90,9 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
 
             if (CheckRanges(table.Shape, epoch) is { } other)
                 return other;
-            foreach (RowLockItem item in request.Items)
+            for (int i = 0; i < request.Items.Count; i++)
             {
-                if (CheckKey(table.Shape, epoch, item.Key) is { } wrong)
+                if (CheckKey(table.Shape, epoch, request.Items[i].Key) is { } wrong)
                     return wrong;
             }
 
@@ -175,7 +175,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
         if (refusal is null && request.Draws is not null && RowLockResult.AreKept(request.Items, results) && Options.DrawKeys is { } draw
             && await draw(request.Draws, table.Shape.Slots, cancellationToken).ConfigureAwait(false) is { } drawn)
         {
-            request = request with { Items = drawn.ToItems(key => table.LevelOf(request.Transaction, key)) };
+            request = request with { Items = ItemsOf(drawn, table, request.Transaction) };
             RowLockResult[] more = new RowLockResult[drawn.Keys.Length];
             table.TryLock(request, more);
 
@@ -187,6 +187,9 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
 
         return refusal ?? await ConfirmAsync(leader, table, answer, cancellationToken).ConfigureAwait(false);
     }
+
+    private static RowLockItem[] ItemsOf(DrawnKeys drawn, RowLockTable table, OperationId transaction) =>
+        drawn.ToItems(key => table.LevelOf(transaction, key));
 
     private ShardResponse? PeekStaged(RowLockTable table, RowLockRequest request, RowLockResult[] results)
     {

@@ -562,8 +562,12 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     public void Sweep()
     {
         long now = timeProvider.GetTimestamp();
-        if (timeProvider.GetElapsedTime(Volatile.Read(ref _sweptAt), now) < ownerLife)
-            return;
+        if (timeProvider.GetElapsedTime(Volatile.Read(ref _sweptAt), now) >= ownerLife)
+            Sweep(now);
+    }
+
+    private void Sweep(long now)
+    {
         List<TaskCompletionSource>? woken = null;
         lock (_gate)
         {

@@ -34,7 +34,7 @@ internal abstract class PlanNode
     {
         StackGuard.Check();
         Invariant.Check(seed.Length >= run.Width);
-        IAsyncEnumerable<List<SqlValue[]>> rows = BeginsStack ? OnEmptyStackAsync(() => RunAsync(run, seed), run) : RunAsync(run, seed);
+        IAsyncEnumerable<List<SqlValue[]>> rows = BeginsStack ? OnEmptyStackAsync(run, seed) : RunAsync(run, seed);
         return run.Profile is { } profile ? profile.MeasureAsync(this, rows) : rows;
     }
 
@@ -170,11 +170,10 @@ internal abstract class PlanNode
     /// Runs an operator on an empty stack. Nested enumerators recurse when they fetch a batch, when an awaited input resumes its consumers,
     /// and when they are disposed. No stack check covers that, so this enumerator goes through the thread pool in both directions.
     /// </summary>
-    private static async IAsyncEnumerable<List<SqlValue[]>> OnEmptyStackAsync(
-        Func<IAsyncEnumerable<List<SqlValue[]>>> start, StatementRun run)
+    private async IAsyncEnumerable<List<SqlValue[]>> OnEmptyStackAsync(StatementRun run, SqlValue[] seed)
     {
         await EmptyStack();
-        IAsyncEnumerator<List<SqlValue[]>> batches = start().GetAsyncEnumerator(CancellationToken.None);
+        IAsyncEnumerator<List<SqlValue[]>> batches = RunAsync(run, seed).GetAsyncEnumerator(CancellationToken.None);
         try
         {
             while (await MoveNextAsync(batches).ConfigureAwait(false))

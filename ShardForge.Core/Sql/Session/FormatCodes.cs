@@ -3,23 +3,15 @@ using ShardForge.Sql.Syntax;
 namespace ShardForge.Sql.Session;
 
 /// <summary>The format codes of a Bind message, which say whether each value is text or binary.</summary>
-/// <remarks>With no code, all values are text. A single code applies to all values.</remarks>
-internal readonly struct FormatCodes
+/// <remarks>With no code, all values are text. A single code applies to all values. <paramref name="areText"/> is null if all
+/// codes are binary.</remarks>
+internal readonly struct FormatCodes(int count, bool[]? areText)
 {
-    private readonly bool[]? _areBinary;
+    public static FormatCodes Binary { get; } = new(count: 1, areText: null);
 
-    public FormatCodes(bool[] areBinary) => _areBinary = areBinary;
+    public int Count => count;
 
-    public static FormatCodes Binary { get; } = new([true]);
-
-    public int Count => _areBinary?.Length ?? 0;
-
-    public bool IsBinary(int index) => Count switch
-    {
-        0 => false,
-        1 => _areBinary![0],
-        _ => _areBinary![index],
-    };
+    public bool IsBinary(int index) => count > 0 && areText?[count == 1 ? 0 : index] != true;
 
     public bool Fits(int valueCount) => Count <= 1 || Count == valueCount;
 

@@ -12,8 +12,8 @@ internal sealed class SessionContexts(SqlSession session)
     private readonly SessionRandom _random = new((ulong)(session.Engine.Client.Context.NextRandom() * long.MaxValue));
     private SettingsView? _viewOfLast;
 
-    /// <summary>The context of the last statement, which is needed to format its values as text.</summary>
-    public EvaluationContext Last { get; private set; } = EvaluationContext.Default;
+    /// <summary>The context of the last statement, which is needed to format its values. It cannot be cancelled.</summary>
+    public EvaluationContext Last { get => field = field.WithCancellation(CancellationToken.None); private set; } = EvaluationContext.Default;
 
     /// <summary>The context of the routine whose DDL or other utility statement is running, or null for a client's statement.</summary>
     public EvaluationContext? OfRoutine { get; set; }
@@ -23,21 +23,22 @@ internal sealed class SessionContexts(SqlSession session)
     /// unchanged.
     /// </summary>
     public EvaluationContext GetTimeless(CatalogImage catalog) =>
-        ReferenceEquals(_viewOfLast, session.Settings.View) && Last.Server!.Catalog == catalog ? Last : Create(catalog);
+        ReferenceEquals(_viewOfLast, session.Settings.View) && Last.Server!.Catalog == catalog ? Last
+            : Create(catalog, CancellationToken.None);
 
-    public EvaluationContext Create(CatalogImage catalog)
+    public EvaluationContext Create(CatalogImage catalog, CancellationToken cancellationToken)
     {
         // Such a statement may be prepared, and its plan is then shared with all sessions.
         if (OfRoutine is { } routine)
             return Renew(routine, catalog) with { IsReferentialAction = false };
         _viewOfLast = session.Settings.View;
-        return Last = Build(catalog);
+        return Last = Build(catalog, cancellationToken);
     }
 
     /// <summary>Returns a routine's context with the current settings and a catalog. It keeps its times, role and search path.</summary>
     public EvaluationContext Renew(EvaluationContext routine, CatalogImage catalog)
     {
-        EvaluationContext context = Build(catalog).WithCancellation(routine.GetCancellation()) with
+        EvaluationContext context = Build(catalog, routine.GetCancellation()) with
         {
             Frame = routine.Frame,
             IsReferentialAction = routine.IsReferentialAction,
@@ -49,7 +50,7 @@ internal sealed class SessionContexts(SqlSession session)
             : routine.RoutinePath is { } path ? context.WithPath(path) : context;
     }
 
-    private EvaluationContext Build(CatalogImage catalog)
+    private EvaluationContext Build(CatalogImage catalog, CancellationToken cancellationToken)
     {
         SettingsView view = session.Settings.View;
         long now = Timestamps.ToMicroseconds(session.Engine.Client.Context.TimeProvider.GetUtcNow());
@@ -71,6 +72,7 @@ internal sealed class SessionContexts(SqlSession session)
             Clock = session.Engine.Client.Context.TimeProvider,
             Random = _random,
             DatabaseName = session.DatabaseName,
+            Cancellation = cancellationToken,
             Host = new ServerView(catalog, session),
         };
     }

@@ -389,7 +389,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             store.LeaveSnapshot();
         bool isPlainQuery = !store.Snapshot.IsZero && statement is Query query && query.OnlyReads();
         CatalogImage catalog = await store.ReadCatalogAsync(Engine.Catalogs, isPlainQuery, cancellationToken).ConfigureAwait(false);
-        EvaluationContext evaluation = CreateContext(catalog).WithCancellation(cancellationToken);
+        EvaluationContext evaluation = CreateCancellable(catalog, cancellationToken);
         _temporary?.RequireSchema(catalog, store);
         script.SetParameters(catalog, evaluation);
         if (statement is Explain explain)
@@ -542,7 +542,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
             store.Tables!.BeginStatement();
             await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);
             CatalogImage catalog = await store.ReadCatalogAsync(Engine.Catalogs, onlyReads: false, cancellationToken).ConfigureAwait(false);
-            StatementRun run = CreateRun(catalog, store, CreateContext(catalog).WithCancellation(cancellationToken), cancellationToken);
+            StatementRun run = CreateRun(catalog, store, CreateCancellable(catalog, cancellationToken), cancellationToken);
             await store.Deferred.CompleteAsync(catalog, run, isCommit: true).ConfigureAwait(false);
         }
 
@@ -563,7 +563,11 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
         store.Transaction.Conditions = conditions with { HasAdvisoryLocks = hasAdvisoryLocks, ReleasesEarly = store.ReleasesEarly };
     }
 
-    public EvaluationContext CreateContext(CatalogImage catalog) => Contexts.Create(catalog);
+    public EvaluationContext CreateContext(CatalogImage catalog) => Contexts.Create(catalog, CancellationToken.None);
+
+    // The context of a routine's statement has the routine's token at first.
+    public EvaluationContext CreateCancellable(CatalogImage catalog, CancellationToken cancellationToken) =>
+        Contexts.Create(catalog, cancellationToken).WithCancellation(cancellationToken);
 
     /// <inheritdoc cref="SessionContexts.OfRoutine"/>
     public EvaluationContext? RoutineContext { get => Contexts.OfRoutine; set => Contexts.OfRoutine = value; }

@@ -108,7 +108,7 @@ internal sealed record EvaluationContext
     public EvaluationContext WithCancellation(CancellationToken cancellationToken) =>
         cancellationToken == Cancellation ? this : this with { Cancellation = cancellationToken };
 
-    private CancellationToken Cancellation { get; init; }
+    public CancellationToken Cancellation { private get; init; }
 
     private IValueFormats? Changed => Host?.ChangedFormats;
 

@@ -110,6 +110,18 @@ internal readonly struct SqlValue
     /// </summary>
     public bool IsIdentical(SqlValue other) => _bits == other._bits && ReferenceEquals(_reference, other._reference);
 
+    /// <summary>Whether <see cref="IsIdentical"/> holds for some columns of two rows.</summary>
+    public static bool AreIdentical(SqlValue[] left, SqlValue[] right, int[] ordinals)
+    {
+        foreach (int ordinal in ordinals)
+        {
+            if (!left[ordinal].IsIdentical(right[ordinal]))
+                return false;
+        }
+
+        return true;
+    }
+
     /// <summary>
     /// Assigns this value to a slot. If the reference is unchanged, as in a run of numbers, the GC write barrier is skipped.
     /// </summary>

@@ -50,8 +50,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         if (draw is not null)
         {
             ShardRoute route = context.Router.Maps.Current!.Find(draw.Slot);
-            int[] places = [.. Enumerable.Range(0, results.Length)
-                .Where(i => route.Slots.Contains(NamespaceKey.SlotOf(request.Items[i].Key)))];
+            int[] places = PlacesIn(route.Slots, request.Items);
             if (await SendAsync(request with { Draws = draw.Request }, route, places, results, deadline).ConfigureAwait(false)
                 is { Drawn: { } drawn } answer)
             {
@@ -74,6 +73,9 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
             await transaction.Lease.ConfirmAsync().ConfigureAwait(false);
         return results;
     }
+
+    private static int[] PlacesIn(SlotRange slots, IReadOnlyList<RowLockItem> items) =>
+        [.. Enumerable.Range(0, items.Count).Where(i => slots.Contains(NamespaceKey.SlotOf(items[i].Key)))];
 
     /// <summary>Fills in the results that standing locks give, and returns the items as they are to be sent (R292).</summary>
     private IReadOnlyList<RowLockItem> UseStanding(IReadOnlyList<RowLockItem> items, RowLockResult[] results)
@@ -118,21 +120,18 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         {
             ShardMap map = await context.Router.GetMapAsync(deadline).ConfigureAwait(false);
             if (FindShardOfAll(map, request, results) is { } route)
-            {
                 await SendAsync(request, route, places: null, results, deadline).ConfigureAwait(false);
-                continue;
-            }
-
-            Task[] sent;
-            using (results.Length <= SharedWriteKeysMax ? DeferredWakes.Begin() : default)
-            {
-                sent = [.. Enumerable.Range(0, results.Length).Where(i => results[i].Outcome == RowLockOutcome.Postponed)
-                    .GroupBy(i => map.IndexOf(request.Items[i].Key)).ToArray()
-                    .Select(group => SendAsync(request, map.Shards[group.Key], [.. group], results, deadline).AsTask())];
-            }
-
-            await Task.WhenAll(sent).ConfigureAwait(false);
+            else
+                await Task.WhenAll(SendByShard(map, request, results, deadline)).ConfigureAwait(false);
         }
+    }
+
+    private Task[] SendByShard(ShardMap map, RowLockRequest request, RowLockResult[] results, Deadline deadline)
+    {
+        using DeferredWakes together = results.Length <= SharedWriteKeysMax ? DeferredWakes.Begin() : default;
+        return [.. Enumerable.Range(0, results.Length).Where(i => results[i].Outcome == RowLockOutcome.Postponed)
+            .GroupBy(i => map.IndexOf(request.Items[i].Key)).ToArray()
+            .Select(group => SendAsync(request, map.Shards[group.Key], [.. group], results, deadline).AsTask())];
     }
 
     /// <returns>Null unless all keys are still to be sent, and are in one shard.</returns>
@@ -154,8 +153,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
     {
         if (request.Step is RowLockStep.Try or RowLockStep.Wait && Array.IndexOf(_asked, route.Slots) < 0)
             _asked = [.. _asked, route.Slots];
-        RowLockRequest part = places is null || places.Length == results.Length
-            ? request : request with { Items = Array.ConvertAll(places, place => request.Items[place]) };
+        RowLockRequest part = places is null || places.Length == results.Length ? request : PartOf(request, places);
         if (await TrySendAsync(part, route, deadline).ConfigureAwait(false) is not { } answer)
             return null;
         LocksSeen = answer.LockCount;
@@ -165,6 +163,9 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
             results[places?[i] ?? i] = request.Step == RowLockStep.Lower ? new RowLockResult(RowLockOutcome.Absent) : answer.Results[i];
         return answer;
     }
+
+    private static RowLockRequest PartOf(RowLockRequest request, int[] places) =>
+        request with { Items = Array.ConvertAll(places, place => request.Items[place]) };
 
     /// <returns>Null if the shard was split, so that the caller has to use the newer map.</returns>
     private async ValueTask<RowLockAnswer?> TrySendAsync(RowLockRequest request, ShardRoute route, Deadline deadline)

@@ -99,8 +99,7 @@ internal sealed record RowUpdate(
                 return null;
 
             // Under a key that a trigger has changed, the large values are stored anew.
-            if (Table.Storage.LayoutOf(Table.PrimaryKey).Ordinals is var key && Array.Exists(row, UnreadValue.Is)
-                && !Array.TrueForAll(key, ordinal => row[ordinal].IsIdentical(old[ordinal])))
+            if (Array.Exists(row, UnreadValue.Is) && !SqlValue.AreIdentical(old, row, Table.Storage.LayoutOf(Table.PrimaryKey).Ordinals))
                 await run.LargeValues.LoadAsync(row).ConfigureAwait(false);
         }
 

@@ -170,16 +170,18 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
     {
         // With SKIP LOCKED on several tables, a joined row that is skipped because of one table must not be locked in the next.
         bool isByTable = clauses.Count > 1 && clauses.Any(static clause => clause.Wait == LockWait.SkipLocked);
-        HashSet<SqlValue[]> changed = [];
-        int deleted = 0;
-        foreach (LockingClause[] some in clauses.Chunk(isByTable ? 1 : clauses.Count))
+        HashSet<SqlValue[]>? changed = null;
+        int deleted = 0, width = isByTable ? 1 : clauses.Count;
+        for (int first = 0; first < clauses.Count; first += width)
         {
+            RowToLock[] wanted = new RowToLock[rows.Count * width];
+            for (int i = 0; i < wanted.Length; i++)
+                wanted[i] = RowOf(clauses[first + (i % width)], rows[i / width]);
             LockedRow[] locked;
             run.Transaction.Transaction.Rows.Listing = listing;
             try
             {
-                locked = await RowVersions.LockAsync([.. rows.SelectMany(row => some.Select(clause => RowOf(clause, row)))], run)
-                    .ConfigureAwait(false);
+                locked = await RowVersions.LockAsync(wanted, run).ConfigureAwait(false);
             }
             finally
             {
@@ -191,23 +193,28 @@ internal sealed class LockRowsNode(PlanNode input, IReadOnlyList<LockingClause> 
                 deleted += locked[i] is { State: RowState.Gone, Written.IsZero: false } ? 1 : 0;
                 if (locked[i].State != RowState.Changed)
                     continue;
-                await some[i % some.Length].Target.Of(rows[i / some.Length])
-                    .ReplaceVersionAsync(locked[i], rows[i / some.Length], run).ConfigureAwait(false);
-                changed.Add(rows[i / some.Length]);
+                await clauses[first + (i % width)].Target.Of(rows[i / width])
+                    .ReplaceVersionAsync(locked[i], rows[i / width], run).ConfigureAwait(false);
+                (changed ??= []).Add(rows[i / width]);
             }
 
-            rows = [.. rows.Where((_, i) =>
-                Array.FindIndex(locked, i * some.Length, some.Length, static row => row.State == RowState.Gone) < 0)];
+            if (Array.Exists(locked, IsGone))
+                rows = WithoutGone(rows, locked, width);
         }
 
         List<SqlValue[]> kept = new(rows.Count);
         foreach (SqlValue[] row in rows)
         {
-            if (!changed.Contains(row) || await recheck.HoldsAsync(row, run).ConfigureAwait(false))
+            if (changed?.Contains(row) != true || await recheck.HoldsAsync(row, run).ConfigureAwait(false))
                 kept.Add(row);
         }
 
         // A row that no longer matches stays locked, as in PostgreSQL.
         return (kept, deleted + rows.Count - kept.Count);
     }
+
+    private static bool IsGone(LockedRow row) => row.State == RowState.Gone;
+
+    private static List<SqlValue[]> WithoutGone(List<SqlValue[]> rows, LockedRow[] locked, int width) =>
+        [.. rows.Where((_, i) => Array.FindIndex(locked, i * width, width, IsGone) < 0)];
 }

@@ -76,16 +76,16 @@ internal readonly struct BindMessage
     private static FormatCodes ReadFormats(ref MessageBody body)
     {
         int count = body.ReadInt16();
-        if (count == 0)
-            return default;
-        bool[] areBinary = new bool[count];
+        bool[]? areText = null;
         for (int i = 0; i < count; i++)
         {
             int code = body.ReadInt16();
-            areBinary[i] = code is 0 or 1
-                ? code == 1 : throw new SqlException(SqlState.InvalidParameterValue, $"unsupported format code: {code}");
+            if (code == 0)
+                (areText ??= new bool[count])[i] = true;
+            else if (code != 1)
+                throw new SqlException(SqlState.InvalidParameterValue, $"unsupported format code: {code}");
         }
 
-        return new FormatCodes(areBinary);
+        return new FormatCodes(count, areText);
     }
 }

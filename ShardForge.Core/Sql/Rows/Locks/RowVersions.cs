@@ -129,8 +129,8 @@ internal static class RowVersions
     /// <summary>
     /// Returns whether an update leaves every column that a foreign key could reference unchanged, so that KEY SHARE does not block it.
     /// </summary>
-    public static bool KeepsKeys(Table table, SqlValue[] old, SqlValue[] row) => table.Indexes.All(index => !index.IsKey
-        || table.Storage.LayoutOf(index) is var layout && layout.ColumnsOf(old).AsSpan().SequenceEqual(layout.ColumnsOf(row)));
+    public static bool KeepsKeys(Table table, SqlValue[] old, SqlValue[] row) =>
+        table.Indexes.All(index => !index.IsKey || table.Storage.LayoutOf(index).HasSameColumns(old, row));
 
     private static LockedRow Judge(RowToLock row, byte[] key, RowLockResult result, IWriteRun run)
     {

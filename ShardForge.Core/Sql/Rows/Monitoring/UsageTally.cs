@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using System.Text.Json.Serialization;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Types;
@@ -18,7 +19,7 @@ internal readonly record struct UsageKey(long Table, int Index)
 /// <summary>How much a table or an index was used, for <c>pg_stat_user_tables</c> and <c>pg_stat_user_indexes</c>.</summary>
 internal sealed class RelationUsage
 {
-    public UsageKey Key { get; init; }
+    public UsageKey Key { get; set; }
 
     public long Scans { get; set; }
 
@@ -56,7 +57,9 @@ internal sealed class UsageTally(NodeUsage node)
     // A statement that uses more relations than this hands them over early, so that the search below stays short.
     private const int RelationsMax = 32;
 
+    // The first _usedCount are in use. The others are kept for the next statement.
     private readonly List<RelationUsage> _used = [];
+    private int _usedCount;
 
     // The rows that the open transaction has written. They have a lock, because another thread may end the transaction.
     private readonly Dictionary<UsageKey, long> _changes = [];
@@ -65,6 +68,8 @@ internal sealed class UsageTally(NodeUsage node)
     private long _rowsRead;
 
     public int Retries { get; set; }
+
+    private Span<RelationUsage> Used => CollectionsMarshal.AsSpan(_used)[.._usedCount];
 
     /// <summary>Returns the counters of a relation. They are valid until the next call.</summary>
     public RelationUsage Of(UsageKey key) => _last is { } last && last.Key == key ? last : _last = Find(key);
@@ -101,21 +106,24 @@ internal sealed class UsageTally(NodeUsage node)
 
     private RelationUsage Find(UsageKey key)
     {
-        foreach (RelationUsage usage in _used)
+        foreach (RelationUsage usage in Used)
         {
             if (usage.Key == key)
                 return usage;
         }
 
-        if (_used.Count == RelationsMax)
+        if (_usedCount == RelationsMax)
             HandOver();
-        _used.Add(new RelationUsage { Key = key });
-        return _used[^1];
+        if (_usedCount == _used.Count)
+            _used.Add(new RelationUsage());
+        RelationUsage next = _used[_usedCount++];
+        (next.Key, next.Scans, next.RowsRead, next.Inserted, next.Updated, next.Deleted, next.LastScanAt) = (key, 0, 0, 0, 0, 0, 0);
+        return next;
     }
 
     private void HandOver()
     {
-        foreach (RelationUsage usage in _used)
+        foreach (RelationUsage usage in Used)
         {
             _rowsRead += usage.RowsRead;
             node.Add(usage);
@@ -125,7 +133,6 @@ internal sealed class UsageTally(NodeUsage node)
                 _changes[usage.Key] = _changes.GetValueOrDefault(usage.Key) + changes;
         }
 
-        _used.Clear();
-        _last = null;
+        (_usedCount, _last) = (0, null);
     }
 }

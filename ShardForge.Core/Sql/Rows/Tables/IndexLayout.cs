@@ -43,6 +43,7 @@ internal sealed class IndexLayout
     private readonly int[] _storedOrdinals;
     private readonly int[] _storedIds;
     private readonly SqlType[] _storedTypes;
+    private byte[]? _guardHead;
 
     /// <summary>
     /// Creates the layout. <paramref name="primary"/> is the layout of the table's primary key, or null if this index is the primary key.
@@ -196,11 +197,17 @@ internal sealed class IndexLayout
         Refusal is not null ? throw Refusal() : Condition?.Evaluate(row) is null or { IsNull: false, Boolean: true };
 
     /// <summary>Returns a row's storage key. Valid only for the primary key's layout.</summary>
-    public byte[] KeyOfRow(ReadOnlySpan<SqlValue> row)
+    public byte[] KeyOfRow(ReadOnlySpan<SqlValue> row) => KeyOfRow(_head, row);
+
+    /// <inheritdoc cref="TableStorage.GuardKeyOf"/>
+    public byte[] GuardKeyOf(ReadOnlySpan<SqlValue> row) =>
+        KeyOfRow(_guardHead ??= NamespaceKey.Prefix(KeyNamespace.Tables, _table.Storage.GuardPrefixOf(Index)).Start.ToArray(), row);
+
+    private byte[] KeyOfRow(byte[] head, ReadOnlySpan<SqlValue> row)
     {
-        ArrayBufferWriter<byte> key = BeginKey();
+        ArrayBufferWriter<byte> key = BeginKey(head);
         AppendPlainColumns(key, row);
-        TableKey.AppendSlot(key, SlotOf(key.WrittenSpan[_head.Length..]));
+        TableKey.AppendSlot(key, SlotOf(key.WrittenSpan[head.Length..]));
         return key.WrittenSpan.ToArray();
     }
 
@@ -225,7 +232,7 @@ internal sealed class IndexLayout
         Invariant.Check(Inverted is null);
         if (!Includes(row))
             return false;
-        ArrayBufferWriter<byte> entry = BeginKey();
+        ArrayBufferWriter<byte> entry = BeginKey(_head);
         bool hasNull = false;
         for (int i = 0; i < Columns.Length; i++)
         {
@@ -252,10 +259,14 @@ internal sealed class IndexLayout
     /// <summary>The encoded key columns of a row, for an index without expressions.</summary>
     public byte[] ColumnsOf(ReadOnlySpan<SqlValue> row)
     {
-        ArrayBufferWriter<byte> key = BeginKey();
+        ArrayBufferWriter<byte> key = BeginKey(head: []);
         AppendPlainColumns(key, row);
-        return key.WrittenSpan[_head.Length..].ToArray();
+        return key.WrittenSpan.ToArray();
     }
+
+    /// <summary>Whether two versions of a row have the same <see cref="ColumnsOf"/>. An update copies the values that it keeps.</summary>
+    public bool HasSameColumns(SqlValue[] old, SqlValue[] row) =>
+        SqlValue.AreIdentical(old, row, Ordinals) || ColumnsOf(old).AsSpan().SequenceEqual(ColumnsOf(row));
 
     private byte[] EncodeStored(SqlValue[] row) =>
         RowEncoding.Encode(transaction: 0, _storedIds, _storedTypes, Array.ConvertAll(_storedOrdinals, ordinal => row[ordinal]));
@@ -267,11 +278,11 @@ internal sealed class IndexLayout
     }
 
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private ArrayBufferWriter<byte> BeginKey()
+    private ArrayBufferWriter<byte> BeginKey(ReadOnlySpan<byte> head)
     {
         ArrayBufferWriter<byte> key = s_key ??= new ArrayBufferWriter<byte>();
         key.ResetWrittenCount();
-        Append(key, _head);
+        Append(key, head);
         return key;
     }
 

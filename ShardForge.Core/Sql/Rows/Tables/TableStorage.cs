@@ -28,6 +28,8 @@ internal sealed class TableStorage
     private readonly int[] _keyOrdinals;
     private readonly KeyColumn[] _keyColumns;
     private readonly int[] _storedOrdinals;
+
+    // These two begin with the pseudo-column RowEncoding.KeyUpdatesId.
     private readonly int[] _storedIds;
     private readonly SqlType[] _storedTypes;
     private readonly int[] _keyPlaces;
@@ -52,15 +54,15 @@ internal sealed class TableStorage
 
         _storedOrdinals = [.. Enumerable.Range(0, table.Columns.Count).Where(ordinal => _keyPlaces[ordinal] < 0)
             .OrderBy(ordinal => table.Columns[ordinal].Id)];
-        _storedIds = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Id);
-        _storedTypes = Array.ConvertAll(_storedOrdinals, ordinal => table.Columns[ordinal].Type);
+        _storedIds = [RowEncoding.KeyUpdatesId, .. _storedOrdinals.Select(ordinal => table.Columns[ordinal].Id)];
+        _storedTypes = [SqlTypes.Int8, .. _storedOrdinals.Select(ordinal => table.Columns[ordinal].Type)];
         _rowPrefix = _primary.Prefix;
     }
 
     public Table Table { get; }
 
     /// <summary>The ids of the columns that are in a row's value, in ascending order.</summary>
-    public ReadOnlySpan<int> StoredIds => _storedIds;
+    public ReadOnlySpan<int> StoredIds => _storedIds.AsSpan(1);
 
     /// <summary>The unique indexes other than the primary key.</summary>
     public TableIndex[] UniqueIndexes => field ??= [.. Table.Indexes.Where(static index => index.IsUnique && !index.IsPrimary)];
@@ -128,11 +130,12 @@ internal sealed class TableStorage
     public byte[] ValueOf(ReadOnlySpan<SqlValue> row, uint transaction, long keyUpdates = 0, MovedValues? moved = null)
     {
         InlineArray16<SqlValue> few = default;
-        Span<SqlValue> stored = _storedOrdinals.Length <= 16 ? few[.._storedOrdinals.Length] : new SqlValue[_storedOrdinals.Length];
-        for (int i = 0; i < stored.Length; i++)
-            stored[i] = row[_storedOrdinals[i]];
-        return keyUpdates == 0 ? RowEncoding.Encode(transaction, _storedIds, _storedTypes, stored, moved) : RowEncoding.Encode(transaction,
-            [RowEncoding.KeyUpdatesId, .. _storedIds], [SqlTypes.Int8, .. _storedTypes], [SqlValue.From(keyUpdates), .. stored], moved);
+        Span<SqlValue> stored = _storedIds.Length <= 16 ? few[.._storedIds.Length] : new SqlValue[_storedIds.Length];
+        stored[0] = SqlValue.From(keyUpdates);
+        for (int i = 1; i < stored.Length; i++)
+            stored[i] = row[_storedOrdinals[i - 1]];
+        int first = keyUpdates == 0 ? 1 : 0;
+        return RowEncoding.Encode(transaction, _storedIds.AsSpan(first), _storedTypes.AsSpan(first), stored[first..], moved);
     }
 
     /// <summary>Creates a decoder for the needed columns.</summary>
@@ -183,15 +186,7 @@ internal sealed class TableStorage
     /// Returns the guard key, which is written only when a row gives up its values in a unique index. A serializable transaction that
     /// references the row validates this key at commit, so other updates of the row do not conflict.
     /// </summary>
-    public byte[] GuardKeyOf(TableIndex index, ReadOnlySpan<SqlValue> row)
-    {
-        IndexLayout layout = LayoutOf(index);
-        byte[] columns = layout.ColumnsOf(row);
-        ArrayBufferWriter<byte> bytes = new(columns.Length + 18);
-        TableKey.AppendPrefix(bytes, Table.StorageId, -index.Id);
-        bytes.Write(columns);
-        return NamespaceKey.Create(KeyNamespace.Tables, bytes.WrittenSpan, layout.SlotOf(columns));
-    }
+    public byte[] GuardKeyOf(TableIndex index, ReadOnlySpan<SqlValue> row) => LayoutOf(index).GuardKeyOf(row);
 
     /// <summary>Returns the prefix of an index's guard keys.</summary>
     public byte[] GuardPrefixOf(TableIndex index)

@@ -65,7 +65,7 @@ internal static class FastPathRunner
     {
         if (script.Plans.FindPlan(index) is not { } plan || script.ComputeParameters is not null || !NeedsNoSnapshot(session, plan))
             return null;
-        EvaluationContext evaluation = session.CreateContext(plan.Catalog).WithCancellation(script.Cancellation);
+        EvaluationContext evaluation = session.CreateCancellable(plan.Catalog, script.Cancellation);
         if (!ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View), plan))
             return null;
         StoreClient client = session.Engine.Client;

@@ -212,9 +212,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
     {
         script.PreparedDescription?.RequireSame(ResultRows.Describe(plan));
         ForeignKeyQueue? references = _hasReferences ? new(plan.Catalog, store.Deferred) : null;
-        EvaluationContext context = session.CreateContext(plan.Catalog);
-        if (_hasReferences || !_change.IsSingleRow)
-            context = context.WithCancellation(script.Cancellation);
+        EvaluationContext context = session.CreateCancellable(plan.Catalog, script.Cancellation);
         StatementRun run = session.CreateRun(plan, script, store, context, references, script.Cancellation);
         if (!_change.IsSingleRow)
             return await SqlSession.RunToEndAsync(script, plan, run, countsRows: true).ConfigureAwait(false);

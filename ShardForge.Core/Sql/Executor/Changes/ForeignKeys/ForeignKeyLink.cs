@@ -22,7 +22,7 @@ internal sealed class ForeignKeyLink
     private const int PlansMax = 4_096;
 
     private readonly TableIndex _target;
-    private readonly int _standing;
+    private readonly int _standing, _targetWidth;
     private readonly int[] _ordinals;
     private readonly int[] _targetOrdinals;
     private readonly SqlCast?[] _casts;
@@ -43,6 +43,7 @@ internal sealed class ForeignKeyLink
         _target = Key.FindTarget(Target);
         _ordinals = [.. Key.Columns.Select(Table.IndexOfColumn)];
         _targetOrdinals = [.. Key.ReferencedColumns.Select(Target.IndexOfColumn)];
+        _targetWidth = IsToPrimaryKey ? _targetOrdinals.Max() + 1 : Target.Columns.Count;
         _casts = [.. _ordinals.Select((ordinal, i) => FindCast(Table.Columns[ordinal].Type, Target.Columns[_targetOrdinals[i]].Type))];
         _denial = new(() => Authorization.FindKeyDenial(catalog, Table, Key.Columns));
         _targetDenial = new(() => Authorization.FindKeyDenial(catalog, Referenced, Key.ReferencedColumns.IdsIn(Target, Referenced)));
@@ -131,11 +132,11 @@ internal sealed class ForeignKeyLink
 
     /// <summary>
     /// Returns a parent-shaped row with the values that a child references. Returns null if any of them is NULL, because the child then
-    /// references nothing.
+    /// references nothing. For a primary key, the row ends with the last of those columns.
     /// </summary>
     public SqlValue[]? ToTarget(SqlValue[] row, EvaluationContext context)
     {
-        SqlValue[] target = new SqlValue[Target.Columns.Count];
+        SqlValue[] target = new SqlValue[_targetWidth];
         for (int i = 0; i < _ordinals.Length; i++)
         {
             SqlValue value = row[_ordinals[i]];
@@ -159,6 +160,8 @@ internal sealed class ForeignKeyLink
     /// <summary>Returns whether two child rows reference the same parent.</summary>
     public bool HasSameValues(SqlValue[] left, SqlValue[] right)
     {
+        if (SqlValue.AreIdentical(left, right, _ordinals))
+            return true;
         ArrayBufferWriter<byte> lefts = new(32);
         ArrayBufferWriter<byte> rights = new(32);
         foreach ((int ordinal, int target) in _ordinals.Zip(_targetOrdinals))
@@ -174,17 +177,26 @@ internal sealed class ForeignKeyLink
     }
 
     /// <summary>Returns whether a child row satisfies the constraint without a parent, because of its NULLs.</summary>
-    public bool NeedsNoParent(SqlValue[] row) => Array.Exists(_ordinals, ordinal => row[ordinal].IsNull) && !IsMixed(row);
+    public bool NeedsNoParent(SqlValue[] row) => CountNulls(row) > 0 && !IsMixed(row);
 
     /// <summary>Returns whether a row violates MATCH FULL, because some of its referencing columns are NULL and others are not.</summary>
-    public bool IsMixed(SqlValue[] row) =>
-        Key.IsMatchFull && Array.Exists(_ordinals, ordinal => row[ordinal].IsNull)
-            && Array.Exists(_ordinals, ordinal => !row[ordinal].IsNull);
+    public bool IsMixed(SqlValue[] row) => Key.IsMatchFull && CountNulls(row) is > 0 and int nulls && nulls < _ordinals.Length;
+
+    private int CountNulls(SqlValue[] row)
+    {
+        int count = 0;
+        foreach (int ordinal in _ordinals)
+            count += row[ordinal].IsNull ? 1 : 0;
+        return count;
+    }
 
     /// <summary>Returns the key of the row or unique index entry that exists as long as a parent with these values exists.</summary>
-    public byte[] EntryKeyOf(SqlValue[] target) => Target.IsPartitioned && FindLeaf(target) is { } leaf
-        ? leaf.EntryKeyOf([.. leaf.Target.Columns.Select(column => column.IsHidden ? default : target[column.OrdinalIn(Target)])])
+    public byte[] EntryKeyOf(SqlValue[] target) =>
+        Target.IsPartitioned && FindLeaf(target) is { } leaf ? leaf.EntryKeyOf(InColumnsOf(leaf.Target, target))
         : _target.IsPrimary ? Target.Storage.KeyOf(target) : Target.Storage.EntryOf(_target, target)!.Value.Key;
+
+    private SqlValue[] InColumnsOf(Table leaf, SqlValue[] target) =>
+        [.. leaf.Columns.Select(column => column.IsHidden ? default : target[column.OrdinalIn(Target)])];
 
     /// <summary>Returns the parent's row key, given the entry stored at <see cref="EntryKeyOf"/>.</summary>
     public byte[] RowKeyOf(byte[] key, byte[] value) => _target.IsPrimary ? key : Target.Storage.RowKeyOf(_target, key, value);
@@ -203,6 +215,8 @@ internal sealed class ForeignKeyLink
 
     /// <summary>Returns a parent's referenced values in the order of the constraint, including NULLs.</summary>
     public SqlValue[] AllValuesOf(SqlValue[] target) => Array.ConvertAll(_targetOrdinals, ordinal => target[ordinal]);
+
+    public bool HasSameTargetValues(SqlValue[] left, SqlValue[] right) => Target.Storage.LayoutOf(_target).HasSameColumns(left, right);
 
     /// <summary>Whether the referenced columns of two rows have the same binary form, and are not merely equal.</summary>
     public bool HasIdenticalTargetValues(SqlValue[] left, SqlValue[] right) => Array.TrueForAll(_targetOrdinals, ordinal =>

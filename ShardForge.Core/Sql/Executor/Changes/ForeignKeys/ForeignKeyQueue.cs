@@ -88,16 +88,15 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
             bool isKept = index.IsExclusion
                 ? table.Storage.InvertedOf(index)!.IsUntouched(old, row)
                     && UniqueKeys.IsSame(table.Storage.KeyOf(old), table.Storage.KeyOf(row))
-                : table.Storage.GuardKeyOf(index, old).AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row));
+                : table.Storage.LayoutOf(index).HasSameColumns(old, row);
             if (!isKept)
                 (_keys ??= []).Add(new KeyEvent(table, index, row));
         }
 
         foreach (TableIndex index in references.Guarded)
         {
-            byte[] guard = table.Storage.GuardKeyOf(index, old);
-            if (!guard.AsSpan().SequenceEqual(table.Storage.GuardKeyOf(index, row)) && MayBeReferenced(table, index, old))
-                store.WriteDerived(guard, null);
+            if (!table.Storage.LayoutOf(index).HasSameColumns(old, row) && MayBeReferenced(table, index, old))
+                store.WriteDerived(table.Storage.GuardKeyOf(index, old), null);
         }
 
         if (!isChecked)
@@ -106,7 +105,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         {
             // 1.0 is the same key as 1.00, but the action still runs, so that a cascade gives the children the new form.
             if (link.Key.OnUpdate == ReferentialAction.NoAction
-                ? !link.GuardKeyOf(old).AsSpan().SequenceEqual(link.GuardKeyOf(row)) : !link.HasIdenticalTargetValues(old, row))
+                ? !link.HasSameTargetValues(old, row) : !link.HasIdenticalTargetValues(old, row))
                 Add(new ForeignKeyEvent(link, IsParentEvent: true, old, row));
         }
 
@@ -196,14 +195,39 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
         }
 
         // The actions come first, because they may correct the references that are checked.
-        foreach (IGrouping<(ForeignKeyLink Link, bool IsParentEvent), ForeignKeyEvent> group in events
-            .GroupBy(static each => (each.Link, each.IsParentEvent)).OrderBy(static group => !group.Key.IsParentEvent))
+        if (!AreGrouped(events))
         {
-            await ProcessAsync(group.Key.Link, [.. group], run).ConfigureAwait(false);
+            events = [.. events.GroupBy(static each => (each.Link, each.IsParentEvent)).OrderBy(static group => !group.Key.IsParentEvent)
+                .SelectMany(static group => group)];
+        }
+
+        for (int first = 0, end = 1; first < events.Count; first = end++)
+        {
+            while (end < events.Count && AreOfOneGroup(events[first], events[end]))
+                end++;
+            await ProcessAsync(events[first].Link, events.Count == end - first ? events : events[first..end], run).ConfigureAwait(false);
         }
     }
 
-    private ValueTask ProcessAsync(ForeignKeyLink link, IReadOnlyList<ForeignKeyEvent> events, StatementRun run)
+    private static bool AreOfOneGroup(ForeignKeyEvent left, ForeignKeyEvent right) =>
+        left.Link == right.Link && left.IsParentEvent == right.IsParentEvent;
+
+    // The events of one row are in their order already, and so are those of one foreign key.
+    private static bool AreGrouped(List<ForeignKeyEvent> events)
+    {
+        for (int i = 1; i < events.Count; i++)
+        {
+            for (int earlier = AreOfOneGroup(events[i - 1], events[i]) ? i : 0; earlier < i; earlier++)
+            {
+                if (AreOfOneGroup(events[earlier], events[i]) || (events[i].IsParentEvent && !events[earlier].IsParentEvent))
+                    return false;
+            }
+        }
+
+        return true;
+    }
+
+    private ValueTask ProcessAsync(ForeignKeyLink link, List<ForeignKeyEvent> events, StatementRun run)
     {
         if (!events[0].IsParentEvent)
         {
@@ -213,7 +237,7 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
                 // second may have replaced what the first has written.
                 return _triggers is not null || _hasChangedRows || CountActorsOn(link.Table) > 1
                     ? DeferredConstraints.RequireParentsAsync(link, events, run)
-                    : ParentRows.RequireAsync(link, [.. events.Select(static each => each.Row)], run);
+                    : ParentRows.RequireAsync(link, events.ConvertAll(static each => each.Row), run);
             }
 
             deferred.Add(events);

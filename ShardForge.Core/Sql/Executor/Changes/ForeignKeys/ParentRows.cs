@@ -35,17 +35,19 @@ internal static class ParentRows
                 .ConfigureAwait(false);
         }
 
-        // The event rows have the columns of this side's table, which is locked and can change only through the transaction's own DDL.
-        bool isOfChildren = wanted.Id == link.Table.Id;
         return store.Catalog is not { } catalog || catalog == link.Catalog
             || (link.Table.Id == link.Target.Id && !link.Target.IsPartitioned) ? link
-            : catalog.FindTable(link.Table.Id) is not { } children || catalog.FindTable(link.Target.Id) is not { } parents
-                || children.ForeignKeys.FirstOrDefault(key => key.Id == link.Key.Id) is not { } current ? null
-            : (isOfChildren ? children : parents) is { IsPartitioned: false } other
-                && CatalogRows.AreEqual(isOfChildren ? link.Table : link.Target, other) ? link
-            : new ForeignKeyLink(catalog, new Reference(isOfChildren ? children : link.Table, current.ToPartition(catalog, parents)),
-                isOfChildren ? link.Target : parents);
+            : Renew(link, catalog, isOfChildren: wanted.Id == link.Table.Id);
     }
+
+    // The event rows have the columns of this side's table, which is locked and can change only through the transaction's own DDL.
+    private static ForeignKeyLink? Renew(ForeignKeyLink link, CatalogImage catalog, bool isOfChildren) =>
+        catalog.FindTable(link.Table.Id) is not { } children || catalog.FindTable(link.Target.Id) is not { } parents
+            || children.ForeignKeys.FirstOrDefault(key => key.Id == link.Key.Id) is not { } current ? null
+        : (isOfChildren ? children : parents) is { IsPartitioned: false } other
+            && CatalogRows.AreEqual(isOfChildren ? link.Table : link.Target, other) ? link
+        : new ForeignKeyLink(catalog, new Reference(isOfChildren ? children : link.Table, current.ToPartition(catalog, parents)),
+            isOfChildren ? link.Target : parents);
 
     /// <summary>Lists the locks that the checks of a new row will take at the end of its statement.</summary>
     /// <returns>False if the checks may wait for something that is not listed.</returns>
@@ -70,14 +72,15 @@ internal static class ParentRows
     /// <exception cref="SqlException">23503: a row references a parent that does not exist.</exception>
     public static async ValueTask RequireAsync(ForeignKeyLink planned, IReadOnlyList<SqlValue[]> rows, StatementRun run)
     {
-        if (rows.Any(planned.IsMixed))
-            throw planned.Mixed();
+        bool needsParents = false;
+        for (int i = 0; i < rows.Count; i++)
+            needsParents |= planned.IsMixed(rows[i]) ? throw planned.Mixed() : !planned.NeedsNoParent(rows[i]);
         if (rows.Count == 0)
             return;
 
         // As in PostgreSQL, rows that reference nothing wait for the lock on the parent table, but do not keep it.
         TransactionStore store = run.Transaction;
-        Action? release = rows.All(row => planned.ToTarget(row, run.Context) is null) ? store.Tables!.SetSavepoint() : null;
+        Action? release = needsParents ? null : store.Tables!.SetSavepoint();
         ForeignKeyLink? link =
             await LockOtherTableAsync(planned, new TableLock(planned.Target.Id, TableLockMode.RowShare), run).ConfigureAwait(false);
         release?.Invoke();
@@ -86,16 +89,13 @@ internal static class ParentRows
         link.CheckTargetOwner();
         if (link.Target.IsPartitioned)
         {
-            foreach (IGrouping<ForeignKeyLink?, SqlValue[]> group in rows.Where(row => !link.NeedsNoParent(row))
-                .GroupBy(row => link.FindLeaf(link.ToTarget(row, run.Context)!)))
-            {
+            foreach (IGrouping<ForeignKeyLink?, SqlValue[]> group in ByLeaf(link, rows, run.Context))
                 await RequireAsync(group.Key ?? throw link.Missing(group.First(), run.Context), [.. group], run).ConfigureAwait(false);
-            }
-
             return;
         }
 
-        foreach (Parent[] some in ListUnchecked(link, rows, run))
+        HashSet<byte[]>? listed = rows.Count > 1 ? new(ByteOrder.Instance) : null;
+        for (int next = 0; ListUnchecked(link, rows, ref next, listed, run) is { } some;)
         {
             List<Parent> missing = store.Tables!.IsOwn(link.Target)
                 || (store.Snapshot.IsZero && store.Tables.KeepsWritersOutOf(link.Target.Id))
@@ -117,48 +117,50 @@ internal static class ParentRows
         }
     }
 
-    /// <summary>Lists, in batches, the distinct parents that the transaction does not keep in place yet.</summary>
-    private static IEnumerable<Parent[]> ListUnchecked(ForeignKeyLink link, IReadOnlyList<SqlValue[]> rows, StatementRun run)
+    private static IEnumerable<IGrouping<ForeignKeyLink?, SqlValue[]>> ByLeaf(
+        ForeignKeyLink link, IReadOnlyList<SqlValue[]> rows, EvaluationContext context) =>
+        rows.Where(row => !link.NeedsNoParent(row)).GroupBy(row => link.FindLeaf(link.ToTarget(row, context)!));
+
+    /// <summary>Lists the next batch of distinct parents that the transaction does not keep in place yet, or null at the end.</summary>
+    private static List<Parent>? ListUnchecked(
+        ForeignKeyLink link, IReadOnlyList<SqlValue[]> rows, ref int next, HashSet<byte[]>? listed, StatementRun run)
     {
         ClientTransaction transaction = run.Transaction.Transaction;
-        HashSet<byte[]>? listed = rows.Count > 1 ? new(ByteOrder.Instance) : null;
-        List<Parent> batch = [];
+        List<Parent>? batch = null;
 
         // The transaction learns from its own write of the guard key that it has removed a parent. That write is made only while a
         // foreign key exists, so after its own DDL it relies on nothing that it has found earlier.
         bool remembers = run.Transaction.Schema is null;
-        for (int i = 0; i < rows.Count; i++)
+        for (; next < rows.Count && batch?.Count != PlanNode.BatchRowsMax; next++)
         {
-            if (link.ToTarget(rows[i], run.Context) is { } target && link.GuardKeyOf(target) is var guard
+            if (link.ToTarget(rows[next], run.Context) is { } target && link.GuardKeyOf(target) is var guard
                 && (!remembers || transaction.Rows.Find(guard).Moment.IsZero || transaction.Writes.MayContain(guard))
                 && link.EntryKeyOf(target) is var key && listed?.Add(key) != false)
             {
-                batch.Add(new Parent(key, guard, rows[i]));
-            }
-
-            if (batch.Count == PlanNode.BatchRowsMax || (batch.Count > 0 && i == rows.Count - 1))
-            {
-                yield return [.. batch];
-                batch.Clear();
+                (batch ??= new(capacity: 1)).Add(new Parent(key, guard, rows[next]));
             }
         }
+
+        return batch;
     }
 
     /// <summary>Returns the missing parents without locking, for a table that no other transaction can change.</summary>
-    private static async ValueTask<List<Parent>> ReadAsync(Parent[] parents, StatementRun run)
+    private static async ValueTask<List<Parent>> ReadAsync(List<Parent> parents, StatementRun run)
     {
         StoreView now = run.Transaction.At(run.Transaction.PrivateAt);
         byte[]?[] found = await now.GetManyAsync(KeysOf(parents), run.Cancellation).ConfigureAwait(false);
         return [.. parents.Where((_, i) => found[i] is null)];
     }
 
-    private static async ValueTask<List<Parent>> LockNewestAsync(ForeignKeyLink link, Parent[] parents, StatementRun run)
+    private static async ValueTask<List<Parent>> LockNewestAsync(ForeignKeyLink link, List<Parent> parents, StatementRun run)
     {
-        KeyToLock[] keys = Array.ConvertAll(parents, parent => new KeyToLock(link.Target, link.LockOf(parent.Key)));
+        KeyToLock[] keys = new KeyToLock[parents.Count];
+        for (int i = 0; i < keys.Length; i++)
+            keys[i] = new KeyToLock(link.Target, link.LockOf(parents[i].Key));
         RowLockResult[] results = await run.Transaction.Rows
             .LockAsync(keys, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation).ConfigureAwait(false);
         List<Parent> missing = [];
-        for (int i = 0; i < parents.Length; i++)
+        for (int i = 0; i < keys.Length; i++)
         {
             if (results[i].IsPresent)
                 Keep(parents[i], parents[i].Key, results[i].Written, run.Transaction);
