@@ -13,7 +13,11 @@ internal sealed class SessionContexts(SqlSession session)
     private SettingsView? _viewOfLast;
 
     /// <summary>The context of the last statement, which is needed to format its values. It cannot be cancelled.</summary>
-    public EvaluationContext Last { get => field = field.WithCancellation(CancellationToken.None); private set; } = EvaluationContext.Default;
+    public EvaluationContext Last
+    {
+        get => field = field.WithCancellation(CancellationToken.None);
+        private set;
+    } = EvaluationContext.Default;
 
     /// <summary>The context of the routine whose DDL or other utility statement is running, or null for a client's statement.</summary>
     public EvaluationContext? OfRoutine { get; set; }
