@@ -148,7 +148,7 @@ public sealed class LostShardTests
         await using ShardForgeConnection first = await OpenAsync(_lost), second = await OpenAsync(_lost);
         Task<string> asking = first.RunAsync("select nextval('orders_id_seq')").StateAsync();
         TaskCompletionSource reported = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        LostShardWaits.Observe(() => reported.TrySetResult());
+        using LostShardWaits observing = LostShardWaits.Observe(() => reported.TrySetResult());
         Task<string> waiting = second.RunAsync("select nextval('orders_id_seq')").StateAsync();
         Assert.That(await Task.WhenAny(reported.Task, asking, waiting), Is.SameAs(reported.Task));
         Assert.That(await Task.WhenAll(asking, waiting), Is.All.EqualTo("57P03"));

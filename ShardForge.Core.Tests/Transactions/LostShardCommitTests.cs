@@ -2,6 +2,7 @@ using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Staging;
+using ShardForge.Routing;
 using ShardForge.Transactions;
 using static ShardForge.Tests.Transactions.StubShards;
 
@@ -75,6 +76,26 @@ internal sealed class LostShardCommitTests
         world.Answer = static _ => null;
         await commit;
         other.Rollback();
+    }
+
+    [Test]
+    public async Task R275_Work_that_outlives_a_request_no_longer_reports_to_it()
+    {
+        int reports = 0;
+        TaskCompletionSource ended = new();
+        Task feed;
+        using (LostShardWaits.Observe(() => reports++))
+            feed = FeedAsync();
+        ended.SetResult();
+        await feed;
+        Assert.That(reports, Is.EqualTo(1));
+
+        async Task FeedAsync()
+        {
+            LostShardWaits.Report();
+            await ended.Task;
+            LostShardWaits.Report();
+        }
     }
 
     [Test]

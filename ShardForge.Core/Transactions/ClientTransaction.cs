@@ -575,7 +575,7 @@ internal sealed class ClientTransaction
         AdmissionTicket? ticket = null;
         Func<CancellationToken, Task<bool>>? resolve = null;
         long bytes = _writes.Bytes;
-        _memory.NoteCommit(_context);
+        using IDisposable? observing = _memory.NoteCommit(_context);
         try
         {
             Lease.ThrowIfEnded();

@@ -35,6 +35,15 @@ internal sealed class MemoryQueue(MemoryAccount all)
 
     public long FreeBytes => SharedBytes - all.Bytes;
 
+    public bool HasWaiters
+    {
+        get
+        {
+            lock (_gate)
+                return _waiters.Count > 0;
+        }
+    }
+
     public long NextOwner() => Interlocked.Increment(ref _lastOwner);
 
     /// <summary>Returns whether an owner has the overdraft, and if so notes that it is still writing.</summary>

@@ -93,12 +93,12 @@ internal struct TransactionMemory
     }
 
     /// <summary>Keeps the overdraft for the calling method's commit, unless that has to wait for a lost shard (R275).</summary>
-    public readonly void NoteCommit(TransactionContext context)
+    public readonly LostShardWaits? NoteCommit(TransactionContext context)
     {
         if (_reserved is null)
-            return;
+            return null;
         context.MemoryQueue.NoteCommit(_owner);
-        LostShardWaits.Observe(Releasing(context.MemoryQueue, _owner));
+        return LostShardWaits.Observe(Releasing(context.MemoryQueue, _owner));
 
         static Action Releasing(MemoryQueue queue, long owner) => () => queue.NoteRelease(owner);
     }

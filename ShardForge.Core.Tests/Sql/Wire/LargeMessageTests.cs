@@ -125,6 +125,45 @@ public sealed class LargeMessageTests
     }
 
     [Test]
+    public async Task A_handler_does_not_catch_the_refusal()
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlConnection holder = await node.Cluster.ConnectAsync();
+        await holder.AskAsync("select pg_advisory_lock(1)");
+        WorkSpace space = node.Cluster.Sql.Engine.WorkSpace!;
+        using MemoryAccount.Reservation others = space.WaitingMessages.Reserve();
+        others.Resize(space.WaitingMessages.BytesMax);
+        using RawClient client = await LogInAsync(node.Cluster);
+        await client.SendAsync(Query($"do $$ begin perform pg_advisory_lock(1); exception when query_canceled then end $$ -- {s_large}"));
+        Assert.That(await client.ReadAsync(), Does.Contain("40001").And.EndWith("ZI"));
+    }
+
+    [Test]
+    [Category("Slow")]
+    public async Task A_stalled_client_that_has_no_memory_to_wait_in_loses_its_connection([Values("body", "no Sync", "unread")] string wait)
+    {
+        await using WireNode node = await WireNode.OpenAsync();
+        await using NpgsqlConnection other = await node.Cluster.ConnectAsync();
+        WorkSpace space = node.Cluster.Sql.Engine.WorkSpace!;
+        using MemoryAccount.Reservation others = space.WaitingMessages.Reserve(), next = space.Messages.Reserve();
+        others.Resize(space.WaitingMessages.BytesMax);
+        using RawClient client = await LogInAsync(node.Cluster);
+        await client.SendAsync(wait switch
+        {
+            "body" => Query($"select '{s_large}'")[..^1],
+            "no Sync" => Message("P", $"\0select '{s_large}'\0\0\0"),
+            _ => Query($"select '{s_large}' from generate_series(1, 1000)"),
+        });
+        await TestData.UntilAsync(() => space.Messages.Bytes > 0, "the upload has its place");
+
+        using MemoryAccount.Reservation taken = TakeAllMemory(node);
+        Assert.That(space.MessageQueue.Request(space.MessageQueue.NextOwner(), next, 1, holdsLocks: false), Is.Not.Null);
+        await other.UntilAsync("select count(*) = 1 from pg_stat_activity");
+        if (wait != "unread")
+            Assert.That(await client.ReadAsync(), Does.Contain("57P01").And.Contain("stalled"));
+    }
+
+    [Test]
     public async Task A_message_that_has_paused_goes_on()
     {
         await using WireNode node = await WireNode.OpenAsync();

@@ -28,6 +28,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
     private readonly CancellationTokenSource _aborted = new();
     private StartupRequest? _request;
     private bool _hasSession;
+    private volatile SqlException? _abortedFor;
 
     /// <summary>The stream of a connection without a socket, as of a relayed session or in the simulation.</summary>
     public Stream? Stream { get; init; }
@@ -62,6 +63,13 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
         Running.Abort();
     }
 
+    /// <summary>Like <see cref="Abort()"/>, with a message that names the cause.</summary>
+    public void Abort(string message)
+    {
+        _abortedFor = new SqlException(SqlState.AdminShutdown, message);
+        Abort();
+    }
+
     /// <summary>Closes the socket without sending an error.</summary>
     public void Drop()
     {
@@ -94,7 +102,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             }
             catch (OperationCanceledException) when (Closing.IsCancellationRequested)
             {
-                await SendFatalErrorAsync(channel, Terminated()).ConfigureAwait(false);
+                await SendFatalErrorAsync(channel, _abortedFor ?? Terminated()).ConfigureAwait(false);
             }
         }
         catch (Exception error) when (error is IOException or SocketException or ObjectDisposedException or AuthenticationException

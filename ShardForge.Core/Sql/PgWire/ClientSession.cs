@@ -37,7 +37,7 @@ internal sealed class ClientSession(
 
     private readonly NpgsqlReset _reset = new(session, channel.Writer);
     private readonly ConnectionWatch _watch = new(channel, connection.Running);
-    private readonly LargeMessageRoom _room = new(session, channel.Reader, connection.Running);
+    private readonly LargeMessageRoom _room = new(session, channel.Reader, connection);
     private bool _skipsToSync;
     private bool _hasEndedBatch;
     private bool _hasNewNotices;
@@ -174,7 +174,8 @@ internal sealed class ClientSession(
         session.Notices.Receiver = WriteNotice;
         session.Notices.Flush = FlushNoticesAsync;
         _writer.Settings = session.Settings;
-        session.Waits.LeaveMessageRoom = _writer.Stalled = _room.StepAside;
+        session.Waits.LeaveMessageRoom = _room.StepAside;
+        _writer.Stalled = _room.OnStalled;
         ShowStandby();
         _reports.WriteChanges(_writer);
         _writer.Begin('K');

@@ -1,4 +1,5 @@
 using System.Diagnostics;
+using System.Diagnostics.CodeAnalysis;
 using ShardForge.Common;
 using ShardForge.Routing;
 using ShardForge.Sql.Executor.Spilling;
@@ -11,9 +12,11 @@ namespace ShardForge.Sql.PgWire;
 /// <remarks>
 /// An INSERT with 6 MB of values takes about six times as much, as bytes, as text, as a tree and as a plan.
 /// <para>A message that waits for a lock, a lost shard or its client steps aside: it gives its place to the next in the queue, and what it
-/// has in memory is counted in <see cref="WorkSpace.WaitingMessages"/>. If that is full too, its statement is refused (R275).</para>
+/// has in memory is counted in <see cref="WorkSpace.WaitingMessages"/>. If that is full too, its statement is refused (R275). A client
+/// that has stalled takes no refusal, and its bytes stay in memory, so it loses its connection once others wait for its place.</para>
 /// </remarks>
-internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader, RunningStatement running)
+[SuppressMessage("Design", "CA1001", Justification = "Leave disposes of all, after each batch and at the end of the session.")]
+internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader, ClientConnection connection)
 {
     private const int LargeBytes = 256 * 1024, BytesForEachByte = 6;
 
@@ -23,19 +26,30 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
     // A client keeps its place while it sends this much in each s_patienceMax.
     private const int StepBytes = 64 * 1024;
 
-    private static readonly TimeSpan s_patienceMax = TimeSpan.FromMilliseconds(25);
+    private const string StallMessage = "terminating connection because it has stalled with a large statement, and the node has no "
+        + "memory in which that could wait (8 x Limits.AllStatementsBytesMax)";
+
+    private static readonly TimeSpan s_patienceMax = TimeSpan.FromMilliseconds(25), s_stallMax = TimeSpan.FromSeconds(1);
 
     private readonly WorkSpace? _space = session.Engine.WorkSpace;
 
     // Guards the reservations, because any of a statement's parallel calls may meet a lost shard.
     private readonly Lock _gate = new();
     private MemoryAccount.Reservation? _reserved, _aside;
-    private bool _isEntering, _observesShards;
+    private LostShardWaits? _observing;
+    private bool _isEntering;
     private long _owner, _waitingBytes;
     private TimeSpan _patience;
 
     // How much of the message had arrived when its client was too slow, or null.
     private int? _stalledAt;
+
+    // Runs while the batch keeps its place only because it could not step aside.
+    private ITimer? _overstay;
+    private long _receivedBytes;
+
+    // The last read or write that had to wait for the client.
+    private volatile Task? _transfer;
 
     /// <summary>Whether the message that has begun to arrive is a large statement, or has large parameters.</summary>
     public bool IsNeeded => reader.NextLength >= LargeBytes && (char)reader.NextType is 'Q' or 'P' or 'B';
@@ -47,9 +61,7 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
     public ValueTask<bool> TryEnterAsync(CancellationToken cancellationToken)
     {
         // This method is not async, so the handler stays in the connection's execution context.
-        if (!_observesShards)
-            LostShardWaits.Observe(StepAside);
-        _observesShards = true;
+        _observing ??= LostShardWaits.Observe(StepAside);
         return EnterAsync(cancellationToken);
     }
 
@@ -80,6 +92,7 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
         bool holdsLocks = session.Transaction.Store is not null || session.Locks.HoldsAny;
         if (_space.MessageQueue.Request(_owner, _reserved, bytes, holdsLocks) is not { } waiter)
             return true;
+        RunningStatement running = connection.Running;
         using CancellationTokenSource either =
             CancellationTokenSource.CreateLinkedTokenSource(running.Begin(session.Settings.View.StatementTimeout), cancellationToken);
         session.Client!.BeginQuery("");
@@ -104,20 +117,29 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
     public ValueTask<int> During(ValueTask<int> receiving) =>
         _reserved is null || receiving.IsCompleted ? receiving : WatchAsync(receiving.AsTask());
 
+    /// <summary>Gives the place up, because a write has to wait for the client.</summary>
+    public void OnStalled(Task sending)
+    {
+        _transfer = sending;
+        StepAside();
+    }
+
     /// <summary>Gives the place up, because the batch begins to wait for a lock, a lost shard or its client.</summary>
     public void StepAside()
     {
         lock (_gate)
         {
             if (_reserved is not null && !_isEntering && !TryStepAside(_waitingBytes))
-                running.Refuse();
+                connection.Running.Refuse();
         }
     }
 
     public void Leave()
     {
-        if (!_observesShards)
+        if (_observing is null)
             return;
+        _observing.Dispose();
+        _observing = null;
         lock (_gate)
         {
             _aside?.Dispose();
@@ -129,10 +151,12 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
     private async ValueTask<int> WatchAsync(Task<int> receiving)
     {
         long begun = Stopwatch.GetTimestamp();
+        _transfer = receiving;
         await ((Task)receiving).WaitAsync(_patience, CancellationToken.None).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (!receiving.IsCompleted && TryStepAside(IsNeeded ? (long)reader.UnreadBytes * WeightOfNext : _waitingBytes) && IsNeeded)
             _stalledAt = reader.UnreadBytes;
         int count = await receiving.ConfigureAwait(false);
+        Interlocked.Add(ref _receivedBytes, count);
         TimeSpan left = _patience - Stopwatch.GetElapsedTime(begun) + (s_patienceMax * count / StepBytes);
         _patience = TimeSpan.FromTicks(Math.Clamp(left.Ticks, 0, s_patienceMax.Ticks));
         return count;
@@ -151,6 +175,8 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
             if (!_aside.Resize(Math.Max(before, Math.Min(bytes, _space!.WaitingMessages.BytesMax))))
             {
                 _aside.Resize(before);
+                if (_overstay is null)
+                    WatchOverstay(_reserved);
                 return false;
             }
 
@@ -159,10 +185,33 @@ internal sealed class LargeMessageRoom(SqlSession session, MessageReader reader,
         }
     }
 
+    private void WatchOverstay(MemoryAccount.Reservation place)
+    {
+        long received = Interlocked.Read(ref _receivedBytes);
+        _overstay?.Dispose();
+        _overstay = LastResort.NewTimer(session.Engine.Client.Context.TimeProvider, () => OnOverstay(place, received), s_stallMax);
+    }
+
+    private void OnOverstay(MemoryAccount.Reservation place, long receivedBefore)
+    {
+        lock (_gate)
+        {
+            if (_reserved != place)
+                return;
+            bool hasStalled = _transfer is { IsCompleted: false } && Interlocked.Read(ref _receivedBytes) - receivedBefore < StepBytes;
+            if (hasStalled && _space!.MessageQueue.HasWaiters)
+                connection.Abort(StallMessage);
+            else
+                WatchOverstay(place);
+        }
+    }
+
     private void LeaveQueue()
     {
         if (_reserved is null)
             return;
+        _overstay?.Dispose();
+        _overstay = null;
         _reserved.Dispose();
         _reserved = null;
         _space!.MessageQueue.NoteRelease(_owner);

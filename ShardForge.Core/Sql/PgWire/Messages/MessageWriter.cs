@@ -32,8 +32,8 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
     /// <summary>The settings that name the client's encoding. Null before the login.</summary>
     public SessionSettings? Settings { get; set; }
 
-    /// <summary>Is called when a flush has to wait for the client.</summary>
-    public Action? Stalled { get; set; }
+    /// <summary>Is called with a write that has to wait for the client.</summary>
+    public Action<Task>? Stalled { get; set; }
 
     public int UnsentBytes => _count;
 
@@ -173,9 +173,9 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
             if (_isTorn)
                 throw new IOException("An earlier write to the client stopped within a message.");
             _isTorn = true;
-            ValueTask sending = SendAsync(stream, Input, _buffer.AsMemory(0, _count), cancellationToken);
+            Task sending = SendAsync(stream, Input, _buffer.AsMemory(0, _count), cancellationToken).AsTask();
             if (!sending.IsCompleted)
-                Stalled?.Invoke();
+                Stalled?.Invoke(sending);
             await sending.ConfigureAwait(false);
             _isTorn = false;
         }
