@@ -106,8 +106,9 @@ public sealed class AdvisoryGrantTests
         AdvisoryRequest holder = new(dead.Id, 1, IsShared: false), waiter = new(live.Id, 1, IsShared: false);
         AdvisoryKey[] keys = [.. Enumerable.Range(0, 3).Select(static i => new AdvisoryKey(i, IsPair: false))];
         foreach (AdvisoryKey key in keys)
-            await locks.RequestAsync(key, holder, dead, waits: true, default);
-        Assert.That(await locks.RequestAsync(keys[1], waiter, live, waits: true, default), Is.EqualTo(AdvisoryOutcome.Queued));
+            await locks.RequestAsync(key, holder, dead, waits: true, beforeWrite: null, default);
+        Assert.That(await locks.RequestAsync(keys[1], waiter, live, waits: true, beforeWrite: null, default),
+            Is.EqualTo(AdvisoryOutcome.Queued));
 
         await LeaseRows.EndAsync(node.Node.Client, dead.Id, count: null, default);
         Assert.That(await locks.ListAsync([], default),
@@ -115,7 +116,7 @@ public sealed class AdvisoryGrantTests
         await locks.RemoveEndedAsync(default);
         Assert.That((await AdvisoryRows.ReadAllAsync(node.Node.Client, node.Node.Sql.Catalogs.Versions, [], default))
             .SelectMany(static each => each.Queue.Holders), Is.EqualTo([waiter]));
-        await Assert.ThatAsync(() => locks.RequestAsync(keys[0], holder, dead, waits: true, default),
+        await Assert.ThatAsync(() => locks.RequestAsync(keys[0], holder, dead, waits: true, beforeWrite: null, default),
             Throws.InstanceOf<OperationCanceledException>());
     }
 

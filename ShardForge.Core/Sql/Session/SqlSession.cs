@@ -139,7 +139,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     public SessionWaits Waits => field ??= new SessionWaits(this);
 
     /// <summary>
-    /// Completes when all locks that the session has released are free for others. Row and table locks are awaited for at most two seconds.
+    /// Completes when all locks that the session has released are free for others. A release that is stuck is not awaited for long.
     /// </summary>
     public Task Released
     {

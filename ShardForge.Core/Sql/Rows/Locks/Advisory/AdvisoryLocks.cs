@@ -53,15 +53,21 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         return entries;
     }
 
-    /// <summary>Acquires the lock or joins its queue. After an exception the caller must call <see cref="ReleaseAsync"/>.</summary>
+    /// <summary>
+    /// Acquires the lock or joins its queue. After an exception the caller must call <see cref="ReleaseAsync"/>, unless
+    /// <paramref name="beforeWrite"/> has not been called.
+    /// </summary>
     /// <exception cref="OperationCanceledException">The call was cancelled, or the lease has expired and is now marked as
     /// ended.</exception>
     public async Task<AdvisoryOutcome> RequestAsync(
-        AdvisoryKey key, AdvisoryRequest request, NodeLease lease, bool waits, CancellationToken cancellationToken)
+        AdvisoryKey key, AdvisoryRequest request, NodeLease lease, bool waits, Action? beforeWrite, CancellationToken cancellationToken)
     {
         AdvisoryOutcome outcome = default;
-        await ChangeAsync([key], (_, queue) => outcome = queue.Request(request, waits), alwaysWrites: false, cancellationToken)
-            .ConfigureAwait(false);
+        await ChangeAsync([key], (_, queue) =>
+        {
+            beforeWrite?.Invoke();
+            outcome = queue.Request(request, waits);
+        }, alwaysWrites: false, cancellationToken).ConfigureAwait(false);
         await RequireAliveAsync(lease, cancellationToken).ConfigureAwait(false);
         return outcome;
     }
@@ -108,6 +114,16 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
                 await Task.Delay(s_retryPause, lease.Ended).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             }
         }
+    }
+
+    /// <summary>Waits a moment for a release of the lock, and returns whether it has ended.</summary>
+    /// <exception cref="ShardUnavailableException">The lock's shard does not answer.</exception>
+    public async Task<bool> PollReleaseAsync(AdvisoryKey key, Task release, CancellationToken cancellationToken)
+    {
+        await _client.Context.Reads.AskAsync(AdvisoryRows.KeyOf(key), readAt: null, cancellationToken).ConfigureAwait(false);
+        await release.WaitAsync(s_poll, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        cancellationToken.ThrowIfCancellationRequested();
+        return release.IsCompleted;
     }
 
     /// <inheritdoc cref="AdvisoryQueue.Promote"/>
@@ -157,7 +173,8 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
             if (queue.Holders.Contains(request))
                 return AdvisoryOutcome.Granted;
             return queue.Waiters.Contains(request) && !await RemoveEndedAsync(queue, [], cancellationToken).ConfigureAwait(false)
-                ? AdvisoryOutcome.Queued : await RequestAsync(key, request, lease, waits: true, cancellationToken).ConfigureAwait(false);
+                ? AdvisoryOutcome.Queued
+                : await RequestAsync(key, request, lease, waits: true, beforeWrite: null, cancellationToken).ConfigureAwait(false);
         }
         catch (ShardForgeException error) when (error.IsTransient || error is OutcomeUnknownException)
         {

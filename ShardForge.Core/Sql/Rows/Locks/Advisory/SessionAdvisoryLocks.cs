@@ -1,5 +1,6 @@
 using System.Collections.Immutable;
 using ShardForge.Common;
+using ShardForge.Routing;
 using ShardForge.Sql.Rows.Leases;
 using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
@@ -15,6 +16,8 @@ namespace ShardForge.Sql.Rows.Locks.Advisory;
 /// </remarks>
 internal sealed class SessionAdvisoryLocks(IRowsSession session)
 {
+    private static readonly TimeSpan s_releaseWaitMax = TimeSpan.FromSeconds(5);
+
     private readonly Dictionary<(AdvisoryKey Key, bool IsShared), HeldLock> _held = [];
 
     // The locks of the transaction, in the order in which it first took them.
@@ -23,8 +26,10 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     // A commit with an unknown outcome, and the releases that wait for it (R104). The client does not wait for those.
     private Task _unsettled = Task.CompletedTask;
 
-    // The keys of those releases. A new request for one of them must not overtake its release.
-    private readonly HashSet<AdvisoryKey> _deferred = [];
+    // All releases that have not ended, and their keys. A new request for one of these keys must not overtake its release, which would
+    // then remove it from the lock's row.
+    private Task _releases = Task.CompletedTask;
+    private readonly HashSet<AdvisoryKey> _releasing = [];
 
     private readonly Lock _gate = new();
     private ITimer? _timeout;
@@ -41,6 +46,9 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         public NodeLease Lease { get; } = lease;
 
         public bool IsOfTransaction { get; set; }
+
+        /// <summary>Whether the request may have been written to the lock's row.</summary>
+        public bool MayBeStored { get; set; }
     }
 
     /// <summary>How often each lock is held at session level.</summary>
@@ -49,6 +57,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     public bool HoldsAny => _held.Count > 0;
 
     /// <summary>Completes when every lock that the session has released so far is free for others. It never fails.</summary>
+    /// <remarks>A release that meets a lost shard, or takes five seconds, goes on in the background and is no longer awaited.</remarks>
     public Task Released { get; private set; } = Task.CompletedTask;
 
     private AdvisoryLocks Cluster => session.Engine.AdvisoryLocks;
@@ -59,7 +68,8 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         AdvisoryKey key, bool isShared, bool isOfTransaction, bool waits, CancellationToken cancellationToken)
     {
         key = key with { Database = session.Engine.Database, Slot = session.Engine.LockSlot };
-        bool isUpgrade, isDeferred;
+        bool isUpgrade;
+        Task earlier;
         lock (_gate)
         {
             if (_held.TryGetValue((key, isShared), out HeldLock? again))
@@ -69,25 +79,21 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
             }
 
             isUpgrade = _held.ContainsKey((key, !isShared));
-            if (_unsettled.IsCompleted)
-                _deferred.Clear();
-            isDeferred = _deferred.Contains(key);
+            earlier = _releasing.Contains(key) ? _releases : Task.CompletedTask;
         }
 
         // Reading this property registers the session with its node, so that an administrator can find the holder.
         _ = session.TableLocks;
-        if (isDeferred && !waits)
-            return false;
-        if (isDeferred)
-            await session.Waits.RunAsync(new SessionWait(WaitKind.Advisory), _unsettled.WaitAsync, cancellationToken).ConfigureAwait(false);
         await Released.WaitAsync(cancellationToken).ConfigureAwait(false);
+        if (!earlier.IsCompleted && !await FollowReleaseAsync(key, earlier, waits, cancellationToken).ConfigureAwait(false))
+            return false;
         NodeLease lease = await session.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
         HeldLock held = new(key, new AdvisoryRequest(lease.Id, session.ProcessId, isShared), lease);
         using LocalLockQueues.Position? position = waits && !isUpgrade
             ? session.Engine.Locks.Queues.Join((key, isShared), session.ProcessId, LocalLockQueues.OtherWaitersMax) : null;
         AdvisoryOutcome outcome = position is { IsParked: true } ? AdvisoryOutcome.Queued : await RunOrWithdrawAsync(
-            held, cancellation => Cluster.RequestAsync(key, held.Request, lease, waits, cancellation), cancellationToken)
-            .ConfigureAwait(false);
+            held, cancellation => Cluster.RequestAsync(key, held.Request, lease, waits, () => held.MayBeStored = true, cancellation),
+            cancellationToken).ConfigureAwait(false);
         if (outcome == AdvisoryOutcome.Queued)
             outcome = await WaitInTimeAsync(held, position, cancellationToken).ConfigureAwait(false);
         if (outcome != AdvisoryOutcome.Granted)
@@ -105,6 +111,20 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
             CountLocked(held, isOfTransaction);
         }
 
+        return true;
+    }
+
+    /// <returns>False if the session's own release of the lock has not ended, and <paramref name="waits"/> is false.</returns>
+    private async Task<bool> FollowReleaseAsync(AdvisoryKey key, Task release, bool waits, CancellationToken cancellationToken)
+    {
+        if (!waits)
+            return _unsettled.IsCompleted && await Cluster.PollReleaseAsync(key, release, cancellationToken).ConfigureAwait(false);
+        await session.Waits.RunAsync(new SessionWait(WaitKind.Advisory), async cancellation =>
+        {
+            await _unsettled.WaitAsync(cancellation).ConfigureAwait(false);
+            while (!release.IsCompleted)
+                await Cluster.PollReleaseAsync(key, release, cancellation).ConfigureAwait(false);
+        }, cancellationToken).ConfigureAwait(false);
         return true;
     }
 
@@ -199,7 +219,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
             }
 
             for (; _timedOutCount > 0; _timedOutCount--)
-                session.Lease.Release(Task.WhenAll(Released, _unsettled));
+                session.Lease.Release(_releases);
             if (mark < _ofTransaction.Count)
                 ReleaseUnused(LeaveTransactionLocked(mark));
         }
@@ -242,6 +262,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         await session.Waits.RunAsync(wait, async cancellation =>
         {
             await WaitForAdmissionAsync(position, cancellation).ConfigureAwait(false);
+            wanted.MayBeStored = true;
             outcome = await WaitAsync(wanted, cancellation).ConfigureAwait(false);
         }, cancellationToken).ConfigureAwait(false);
         return outcome;
@@ -277,8 +298,11 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         }
         catch
         {
-            // The request may be queued, or may even have been granted.
-            Release([wanted]);
+            // A stored request may be queued, or may even have been granted. Retries in a lost shard leave no work behind.
+            if (wanted.MayBeStored)
+                Release([wanted]);
+            else
+                session.Lease.Release(Task.CompletedTask);
             await Released.ConfigureAwait(false);
             if (wanted.Lease.Ended.IsCancellationRequested)
                 throw session.Lease.Terminate();
@@ -303,8 +327,9 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         return unused;
     }
 
-    private async Task ReleaseAfterAsync(Task before, HeldLock[] locks)
+    private async Task ReleaseAfterAsync(Task before, HeldLock[] locks, TaskCompletionSource lost)
     {
+        using LostShardWaits observing = LostShardWaits.Observe(() => lost.TrySetResult());
         Cluster.Releases[locks] = locks[0].Request.Session;
         try
         {
@@ -328,18 +353,22 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
 
     private Task StartReleaseLocked(HeldLock[] locks)
     {
-        Task releasing = ReleaseAfterAsync(_unsettled, locks);
+        TaskCompletionSource lost = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        Task releasing = ReleaseAfterAsync(_unsettled, locks, lost);
         session.Engine.Client.Context.Background.Track(releasing);
+        if (_releases.IsCompleted)
+            _releasing.Clear();
+        _releasing.UnionWith(locks.Select(static held => held.Key));
+        _releases = Both(_releases, releasing);
         if (_unsettled.IsCompleted)
-        {
-            Released = Released.IsCompleted ? releasing : Task.WhenAll(Released, releasing);
-        }
+            Released = Both(Released, WaitShortlyAsync(Task.WhenAny(releasing, lost.Task)));
         else
-        {
-            _deferred.UnionWith(locks.Select(static held => held.Key));
             KeepUntil(releasing);
-        }
-
         return releasing;
+
+        static Task Both(Task earlier, Task later) => earlier.IsCompleted ? later : Task.WhenAll(earlier, later);
+
+        static async Task WaitShortlyAsync(Task release) =>
+            await release.WaitAsync(s_releaseWaitMax).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
     }
 }
