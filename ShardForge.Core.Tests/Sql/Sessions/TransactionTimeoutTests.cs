@@ -12,7 +12,9 @@ public sealed class TransactionTimeoutTests
 {
     [Test]
     public async Task A_statement_ends_when_its_transaction_has_no_time_left(
-        [Values("select pg_sleep(600)", "begin; select pg_sleep(600)", "update t set n = 2", "do 'begin loop end loop; end'")] string text,
+        [Values("select pg_sleep(600)", "begin; select pg_sleep(600)", "update t set n = 2", "do 'begin loop end loop; end'",
+            "do 'begin loop begin perform pg_sleep(1); exception when query_canceled then null; end; end loop; end'",
+            "do 'begin loop begin update t set n = 2; exception when query_canceled or others then null; end; end loop; end'")] string text,
         [Values] bool isOverWire)
     {
         await using WireNode node = await WireNode.OpenAsync();
@@ -41,6 +43,27 @@ public sealed class TransactionTimeoutTests
         await SqlCalls.UntilAsync(async () => await SqlCalls.StateAsync(connection.RunAsync("select 1")) == "25P04", "the timeout");
         await connection.RunAsync("rollback");
         Assert.That(await connection.RunAsync("select 1 from pg_sleep(0.1)"), Is.EqualTo("1"));
+    }
+
+    [Test]
+    public async Task A_cached_lookup_fails_after_the_timeout()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
+        await using ShardForgeConnection connection = await node.OpenAsync("create table t (id int primary key); insert into t values (1)");
+        await connection.RunAsync("begin; select from t; set local transaction_timeout = 500");
+        await using DbCommand lookup = connection.CreateCommand();
+        lookup.CommandText = "select id from t where id = 1";
+        await SqlCalls.UntilAsync(async () => await SqlCalls.StateAsync(lookup.ExecuteScalarAsync()) == "25P04", "the timeout");
+    }
+
+    [Test]
+    public async Task The_timeout_does_not_explain_the_cancellation_of_a_later_command()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
+        await using ShardForgeConnection connection = await node.OpenAsync("set transaction_timeout = 50");
+        Assert.That(await SqlCalls.StateAsync(connection.RunAsync("select pg_sleep(600)")), Is.EqualTo("25P04"));
+        connection.Session.Outcome.BeginBatch();
+        Assert.That(connection.Session.Outcome.Explain(new OperationCanceledException())!.SqlState, Is.EqualTo("57014"));
     }
 
     [Test, Category("Slow")]

@@ -28,6 +28,7 @@ internal sealed class RunningStatement(TimeProvider timeProvider) : ICancelTraps
         Timeout,
         Request,
         Overload,
+        Expiry,
         Abort,
     }
 
@@ -76,6 +77,8 @@ internal sealed class RunningStatement(TimeProvider timeProvider) : ICancelTraps
     /// <summary>Cancels the running statement, because the node has no memory in which its large message could wait.</summary>
     public void Refuse() => Cancel(Cause.Overload);
 
+    public void Expire() => Cancel(Cause.Expiry);
+
     /// <summary>Cancels this statement and every later one.</summary>
     public void Abort() => Cancel(Cause.Abort);
 
@@ -88,7 +91,7 @@ internal sealed class RunningStatement(TimeProvider timeProvider) : ICancelTraps
             _cause = cause;
 
             // The token is cancelled at once, and the statement's callbacks run on another thread, outside the lock.
-            if (cause != Cause.Abort && _traps.TryPeek(out CancelTrap? trap))
+            if (cause is Cause.Timeout or Cause.Request && _traps.TryPeek(out CancelTrap? trap))
                 trap.Fire(new(SqlState.Cancelled, cause == Cause.Timeout ? TimeoutMessage : "canceling statement due to user request"));
             else
                 _ = _source.CancelAsync();

@@ -31,7 +31,11 @@ internal sealed class BatchOutcome(CancellationToken stopping)
     /// <summary>Tells whether a cancellation is that of <c>transaction_timeout</c>.</summary>
     public TransactionClock? Clock { get; set; }
 
-    public void BeginBatch() => (_progress, _hasSentCommit) = (Progress.Nothing, false);
+    public void BeginBatch()
+    {
+        (_progress, _hasSentCommit) = (Progress.Nothing, false);
+        Clock?.BeginBatch();
+    }
 
     /// <summary>Notes a transaction that has ended in any way. An <see cref="OutOfMemoryException"/> can replace any outcome.</summary>
     public void NoteEnd(ClientTransaction? transaction) => _hasSentCommit |= transaction is { HasSentCommit: true };

@@ -1,6 +1,5 @@
 using ShardForge.Common;
 using ShardForge.Sql.Rows.Transactions;
-using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Syntax;
 
 namespace ShardForge.Sql.Session;
@@ -21,8 +20,19 @@ internal sealed class TransactionClock(SqlSession session) : IDisposable
     /// <summary>Whether the time of the last statement's transaction is over.</summary>
     public bool HasExpired => _hasExpired;
 
+    /// <summary>Whether a statement of the open transaction may skip <see cref="BeginStatement"/>, which would do nothing.</summary>
+    public bool IsSettled =>
+        session.Settings.View.TransactionTimeout == TimeSpan.Zero ? _timer is null : _timer is not null && !_hasExpired;
+
     public static SqlException TimedOut(Exception? cause) =>
         new(SqlState.TransactionTimeout, "terminating transaction due to transaction timeout", innerException: cause);
+
+    /// <summary>Forgets the timeout of a transaction that has ended, so that it does not explain a later cancellation.</summary>
+    public void BeginBatch()
+    {
+        if (_timer is null)
+            _hasExpired = false;
+    }
 
     /// <summary>Starts the clock unless it runs. A statement that <paramref name="ends"/> its transaction is not limited.</summary>
     /// <exception cref="SqlException">25P04: the time has run out between two statements.</exception>
@@ -86,7 +96,7 @@ internal sealed class TransactionClock(SqlSession session) : IDisposable
                 return;
             _hasExpired = true;
             if (session.Client is { } client)
-                client.Signal(ClientSignal.Cancel);
+                client.Traps.Expire();
             else
                 session.Activity.Cancel();
         }

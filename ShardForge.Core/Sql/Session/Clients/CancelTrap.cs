@@ -11,6 +11,9 @@ internal interface ICancelTraps
 
     /// <summary>Removes the newest trap. A cancellation that it has received and that was not caught goes on to the outer token.</summary>
     void Remove(CancelTrap trap);
+
+    /// <summary>Cancels the running statement past all traps, because <c>transaction_timeout</c> has passed.</summary>
+    void Expire();
 }
 
 /// <summary>The cancellation source of one block; see <see cref="ICancelTraps"/>.</summary>
