@@ -66,6 +66,17 @@ public sealed class StatementCostTests
         Assert.That(meter.Bytes, Is.LessThan(2_000_000), "the rows have 4 MB");
     }
 
+    [Test]
+    public async Task Storing_an_array_takes_no_buffer_for_each_element()
+    {
+        await _node.RunAsync("create table lists (a int[])");
+        AllocationMeter meter = new();
+        await meter.RunAsync(() => _node.RunAsync("insert into lists values (array_fill(7, array[20000]))"));
+
+        Assert.That(await _node.RunAsync("select sum(e) from lists, unnest(a) e"), Is.EqualTo("140000"));
+        Assert.That(meter.Bytes / 20_000, Is.LessThan(200));
+    }
+
     [TestCase("row_number() over ()", "4000")]
     [TestCase("count(*) over (rows unbounded preceding)", "4000")]
     public async Task A_window_that_shows_the_order_of_its_input_reads_in_key_order(string call, string last) =>

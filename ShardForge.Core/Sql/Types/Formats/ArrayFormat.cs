@@ -11,6 +11,10 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
 {
     private const int DimensionsMax = 6;
     private const int ElementsMax = 134_217_727;
+    private const int KeptBytesMax = 16 * 1024;
+
+    [ThreadStatic]
+    private static ArrayBufferWriter<byte>? s_value;
 
     private readonly SqlType _element = element;
 
@@ -108,10 +112,14 @@ internal sealed class ArrayFormat(SqlType element) : TypeFormat
             return;
         }
 
-        ArrayBufferWriter<byte> bytes = new();
+        // The buffer is taken away while it is in use, because the value may be a record or an array itself.
+        ArrayBufferWriter<byte> bytes = s_value ?? new();
+        s_value = null;
         type.Format.Write(value, bytes);
         WriteInt32(output, bytes.WrittenCount);
         output.Write(bytes.WrittenSpan);
+        bytes.ResetWrittenCount();
+        s_value = bytes.Capacity <= KeptBytesMax ? bytes : null;
     }
 
     public static void WriteInt32(IBufferWriter<byte> output, int value)
