@@ -198,6 +198,11 @@ public sealed class LostShardTests
     }
 
     [Test]
+    public async Task The_error_of_an_advisory_lock_begins_with_its_shard() =>
+        await Assert.ThatAsync(() => RunAsync(_lost, "select pg_advisory_lock(1)"),
+            Throws.TypeOf<ShardForgeSqlException>().With.Message.Contains($"Shard {_lost.Shards[0]} has no majority"));
+
+    [Test]
     public async Task R272_A_new_database_avoids_the_lost_shard_and_that_of_the_catalog()
     {
         for (int i = 0; i < 5; i++)

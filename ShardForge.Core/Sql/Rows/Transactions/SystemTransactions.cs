@@ -27,9 +27,9 @@ internal static class SystemTransactions
         }
         catch (TransactionTimeoutException error)
         {
-            throw new ShardUnavailableException(
-                "A system record (an advisory lock, a lease, a sequence or a schema change job) could not be updated in time. "
-                + "Its shard may have no leader. Nothing was written.", error);
+            throw new ShardUnavailableException(error.InnerException is ShardUnavailableException cause ? cause.Message
+                : "A system record (an advisory lock, a lease, a sequence or a schema change job) could not be updated in time. "
+                    + "Its shard may have no leader. Nothing was written.", error);
         }
     }
 }
