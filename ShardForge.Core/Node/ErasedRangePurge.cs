@@ -54,6 +54,8 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
         // The node log may hold the dropped rows too. All replicas share its files, so all of them have to let go.
         if (hasPurged && core.Disks.NeedsSpace)
             release.WantAll();
+        if (!core.Directory.HasRoom)
+            core.Directory.Log.WantShrink();
         if (failure is not null)
             ExceptionDispatchInfo.Throw(failure);
     }

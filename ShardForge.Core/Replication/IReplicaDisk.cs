@@ -6,6 +6,9 @@ internal interface IReplicaDisk
     /// <summary>Whether the node refuses puts for lack of space.</summary>
     bool NeedsSpace { get; }
 
+    /// <summary>The free space below which puts are refused, or 0 if there is no such limit.</summary>
+    long MarginBytes { get; }
+
     /// <summary>Whether most of the reserve is used up.</summary>
     bool IsNearlyOut { get; }
 

@@ -126,7 +126,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         _lockDrain = new LockDrain(_core);
         _lockWaits = new LockWaits(_core, _locks, hints, _lockEnds, _pessimisticLocks, ExecuteOnceAsync);
         _history = new HistoryLimitRaise(_core, _locks, _proposals);
-        _questions = new TransactionRequestHandler(_core, _locks, hints, _closedReads, _history, room);
+        Deleted = new DeletedData(_core);
+        _questions = new TransactionRequestHandler(_core, _locks, hints, _closedReads, _history, Deleted);
 
         _splits = new ReplicaSplits(this, _core, _proposals, _changes, stall);
         _expired = new ExpiredDeletes(_core, expired, ExecuteAsync);
@@ -483,6 +484,8 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     public ValueTask CollectVacantAsync(CancellationToken cancellationToken) => _surveyor.CollectAsync(cancellationToken);
 
     public GarbageCompaction Garbage { get; }
+
+    public DeletedData Deleted { get; }
 
     /// <inheritdoc cref="RangeErasure.PurgeAsync"/>
     public ValueTask<bool> PurgeErasedAsync(bool needsSpace, CancellationToken cancellationToken) =>

@@ -111,7 +111,10 @@ internal sealed partial class TransactionUpkeep(TransactionContext context, Func
     private async Task CompactGarbageAsync(CancellationToken cancellationToken)
     {
         foreach (ShardReplica replica in replicas())
+        {
+            await replica.Deleted.SearchAsync(context.NextRandom, cancellationToken).ConfigureAwait(false);
             await replica.Garbage.RunAsync(historyWindow(), context.NextRandom, cancellationToken).ConfigureAwait(false);
+        }
     }
 
     private async Task SendHeartbeatAsync(OperationId id, byte[] primary)

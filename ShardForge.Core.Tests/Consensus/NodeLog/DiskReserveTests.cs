@@ -115,6 +115,22 @@ public sealed class DiskReserveTests
         Assert.That(NodeIdentity.Read(files, "/data"), Is.EqualTo(directory.Identity));
     }
 
+    [TestCase(Bytes + Margin - Page, false)]
+    [TestCase(Bytes + Margin, true)]
+    public async Task A_start_admits_writes_only_if_the_reserve_and_the_margin_fit(int capacity, bool hasRoom)
+    {
+        FaultyFileSystem files = new();
+        files.CreateDirectory("/data");
+        DurableFile.Write(files, ReservePath, new byte[Bytes / 2]);
+        files.CapacityBytes = capacity;
+        using TestLog lines = new();
+        await using DiskReserve reserve = new(files, "/data", Bytes, "n1", lines.CreateLogger("disk"));
+
+        reserve.Start();
+
+        Assert.That(reserve.HasRoom, Is.EqualTo(hasRoom));
+    }
+
     [Test]
     public async Task A_directory_stays_locked_until_its_reserve_has_stopped([Values] bool kills)
     {

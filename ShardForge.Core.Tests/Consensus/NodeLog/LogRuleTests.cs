@@ -492,6 +492,73 @@ public sealed class LogRuleTests
         Assert.That(fixture.Log.DurablePosition, Is.EqualTo(told));
     }
 
+    [TestCase(60, 4)]
+    [TestCase(0, 32)]
+    public async Task R34_a_log_without_room_leaves_a_part_of_the_reserve(int patienceMinutes, int part)
+    {
+        const int Reserve = 1024 * 1024;
+        await using LogFixture fixture = new(new()
+        {
+            SegmentBytes = 64 * 1024,
+            DiskReserveBytes = Reserve,
+            HasRoom = static () => false,
+            FlushPatience = TimeSpan.FromMinutes(patienceMinutes),
+        });
+        IReplicaLog log = await fixture.CreateAsync(1);
+        fixture.Files.CapacityBytes = Reserve;
+
+        for (int i = 0; fixture.Log.HasRoom; i++)
+        {
+            log.TryAppend(new(1), RaftEntryKind.Command, LogFixture.Payload(i, 2000), out LogIndex index);
+            await log.WaitDurableAsync(index);
+        }
+
+        Assert.That(fixture.Files.GetFreeBytes("/data"), Is.InRange(Reserve / part, (Reserve / part) + (128 * 1024)));
+    }
+
+    [Test]
+    public async Task R34_a_log_without_room_asks_for_compaction_although_it_is_idle_and_within_its_budget()
+    {
+        bool hasRoom = true;
+        await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, HasRoom = () => Volatile.Read(ref hasRoom) });
+        IReplicaLog log = await fixture.CreateAsync(1);
+        fixture.Log.CompactionWanted += wanted => log.Compact(log.DurableIndex);
+        for (int i = 0; i < 100; i++)
+        {
+            log.TryAppend(new(1), RaftEntryKind.Command, LogFixture.Payload(i, 2000), out LogIndex index);
+            await log.WaitDurableAsync(index);
+        }
+
+        Volatile.Write(ref hasRoom, false);
+        fixture.Log.WantShrink();
+
+        await fixture.UntilAsync(() => fixture.SegmentCount <= 2, "only the current and the next segment are left");
+    }
+
+    [Test]
+    public async Task R34_a_log_without_room_rewrites_no_entry_that_needs_new_segments()
+    {
+        await using LogFixture fixture = new(new() { SegmentBytes = 64 * 1024, HasRoom = static () => false });
+        IReplicaLog log = await fixture.CreateAsync(1);
+        for (int i = 0; i < 8; i++)
+        {
+            log.TryAppend(new(1), RaftEntryKind.Command, LogFixture.Payload(i, 2000), out LogIndex small);
+            await log.WaitDurableAsync(small);
+        }
+
+        log.Compact(log.DurableIndex);
+        log.TryAppend(new(1), RaftEntryKind.Command, LogFixture.Payload(8, 500_000), out LogIndex large);
+        await log.WaitDurableAsync(large);
+
+        for (long term = 2; term < 6; term++)
+        {
+            fixture.Log.WantShrink();
+            await log.SetHardStateAsync(new(term), new(1));
+        }
+
+        Assert.That(fixture.Log.DurablePosition, Is.LessThan(800_000));
+    }
+
     [Test]
     public async Task R34_elections_on_a_full_disk_leave_space_for_the_records_that_free_segments()
     {

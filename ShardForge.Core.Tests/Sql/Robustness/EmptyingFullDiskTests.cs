@@ -65,6 +65,20 @@ public sealed class EmptyingFullDiskTests
         Assert.That(standing, Is.EqualTo(ChainStanding.Owner));
     }
 
+    [Test]
+    public async Task A_delete_frees_a_disk_that_fills_only_after_it_and_a_restart()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(s_options with { Nodes = 1 });
+        await cluster[0].RunAsync(Load("big"));
+        await cluster[0].UntilPublishedAsync();
+        await cluster[0].RunAsync("delete from big");
+        await cluster[0].Admin.CompactAsync();
+        await cluster.PowerCutAsync(0);
+        await cluster.RestartAsync(0);
+
+        await UntilStoredAsync(cluster, bytesMax: 2 * MiB);
+    }
+
     [TestCase("drop index wide")]
     [TestCase("drop index concurrently wide")]
     public async Task Dropping_an_index_frees_a_full_disk(string statement)

@@ -69,6 +69,28 @@ public sealed class DeletedRangePurgeTests
         AssertContent(again, expected);
     }
 
+    [Test]
+    public async Task A_replica_whose_memtables_cannot_be_flushed_still_takes_the_delete_of_a_range()
+    {
+        FaultyFileSystem files = new();
+        using StorageResources resources = new() { DiskMarginBytes = 256 * 1024, NeedsSpace = static () => true };
+        await using IStorageEngine engine = await StorageEngines.Lsm(new LsmOptions { MemtableBytes = 16 * 1024 })
+            .OpenAsync(new StorageEngineContext { Directory = "/db", FileSystem = files, WriteAheadLog = false, Resources = resources });
+        files.CapacityBytes -= files.GetFreeBytes("/");
+        for (int i = 0; i < 200; i++)
+        {
+            StorageBatch put = new();
+            put.Put([1, (byte)i], new byte[2_000]);
+            await engine.WriteAsync(put, StorageDurability.Buffered);
+        }
+
+        StorageBatch delete = new();
+        delete.DeleteRange([1], [2]);
+        await engine.WriteAsync(delete, StorageDurability.Buffered);
+
+        AssertContent(engine, []);
+    }
+
     private static void AssertContent(IStorageEngine engine, Dictionary<byte[], byte[]> expected)
     {
         int count = 0;

@@ -184,13 +184,19 @@ internal sealed class LogRetention(RaftGroup group)
     {
         long notNeeded = Math.Max(HeldByAll(), Math.Max(_tail.DroppableIndex.Value, _log.GivenUpIndex.Value));
         if (_retained is not null)
-            notNeeded = Math.Max(notNeeded, Volatile.Read(ref _settled));
+            notNeeded = Math.Max(notNeeded, Math.Min(Volatile.Read(ref _settled), KeptWithoutRoom()));
         long released = Math.Min(Volatile.Read(ref _released), _log.DurableIndex.Value);
         long pinned = Math.Min(
             Pins.Lowest(IsTooLong ? LogPinKind.Firm : LogPinKind.Firm | LogPinKind.Local),
             _retained is null && !IsTooLong ? Pins.Lowest(LogPinKind.CatchUp, _log.CompactedIndex.Value) : long.MaxValue);
         return Math.Min(Math.Min(released, notNeeded), pinned);
     }
+
+    // A leader without room has no retained log. A follower that is a moment behind would need a snapshot, which its disk may not hold.
+    private long KeptWithoutRoom() => group.Options.HasRoom() || group.Leader.Current is not { } leadership ? long.MaxValue
+        : group.Members.View.Remote.Where(peer => !group.Link.IsDown(peer.Member.NodeId))
+            .Select(peer => leadership.Of(peer.Ordinal).Matched.Value).Where(matched => matched >= _log.CompactedIndex.Value)
+            .DefaultIfEmpty(long.MaxValue).Min();
 
     private bool IsTooLong => _log.EntryBytes > group.Options.PinnedLogBytesMax;
 

@@ -37,7 +37,7 @@ internal sealed class DiskReserve : IAsyncDisposable
     private readonly ILogger _logger;
     private readonly Thread _thread;
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
-    private long _heldBytes;                                                // written by the reserve's thread only
+    private long _heldBytes;                                                // written by the reserve's thread only, once it runs
     private bool _isReported, _isStopped;
     private volatile bool _hasRoom = true;
     private volatile VolumeSpace? _space;
@@ -84,8 +84,23 @@ internal sealed class DiskReserve : IAsyncDisposable
         return Release();
     }
 
-    /// <summary>Starts the thread. Call this exactly once before disposing.</summary>
-    public void Start() => _thread.UnsafeStart();
+    /// <summary>Starts the thread. Call this exactly once before disposing. Does blocking file I/O.</summary>
+    public void Start()
+    {
+        // Otherwise each restart on a full disk would let puts take some of the released reserve.
+        try
+        {
+            long free = Measure().FreeBytes;
+            if (_hasRoom && free < _bytes + _marginBytes && StoredBytes() is var held && free + held < _bytes + _marginBytes)
+                (_hasRoom, _heldBytes) = (false, held);
+        }
+        catch (IOException)
+        {
+            // The thread looks again, and reports a failing disk.
+        }
+
+        _thread.UnsafeStart();
+    }
 
     /// <summary>Reports that a write found the disk full. Does not block.</summary>
     public void ReportFull()
@@ -170,7 +185,7 @@ internal sealed class DiskReserve : IAsyncDisposable
         }
 
         long free = Measure().FreeBytes;
-        if (isRoomy && free < _marginBytes)
+        if (isRoomy && (free < _marginBytes || !_hasRoom))
         {
             isRoomy = false;
             _hasRoom = false;
@@ -195,6 +210,14 @@ internal sealed class DiskReserve : IAsyncDisposable
         }
 
         return s_lookDelay;
+    }
+
+    private long StoredBytes()
+    {
+        if (!_files.FileExists(_path))
+            return 0;
+        using IFile file = _files.Open(_path, FileOpenMode.Read);
+        return file.Length;
     }
 
     private bool TryGrow()

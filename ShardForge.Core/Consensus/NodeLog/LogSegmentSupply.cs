@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using ShardForge.Common;
 
 namespace ShardForge.Consensus.NodeLog;
@@ -16,6 +17,7 @@ internal sealed class LogSegmentSupply : IDisposable
     private readonly LogSegmentStore _store;
     private readonly NodeLogOptions _options;
     private readonly Action _changed;
+    private readonly Func<bool> _hasBacklog;
     private readonly Queue<LogSegment> _freed = [];
     private readonly Thread? _thread;
     private LogSegmentHeader? _wanted;
@@ -23,13 +25,16 @@ internal sealed class LogSegmentSupply : IDisposable
     private Exception? _error;
     private volatile bool _isDiskFull;                                      // written under the lock, read by every append
     private bool _isStopped, _isFreeingHindered;
+    private long? _yieldingSince;                                           // used only by the work
 
     /// <param name="store">The segment files, which nobody else may use from now on.</param>
     /// <param name="options">The retry delay, the thread's name, and whether to use a thread.</param>
     /// <param name="ready">An already prepared segment, of which the supply takes ownership, or null.</param>
     /// <param name="changed">Called outside the lock when a segment has become ready, or an attempt has failed.</param>
-    public LogSegmentSupply(LogSegmentStore store, NodeLogOptions options, LogSegment? ready, Action changed)
+    /// <param name="hasBacklog">Tells <see cref="LogWriter.HasBacklog"/>, on any thread.</param>
+    public LogSegmentSupply(LogSegmentStore store, NodeLogOptions options, LogSegment? ready, Action changed, Func<bool>? hasBacklog = null)
     {
+        _hasBacklog = hasBacklog ?? (static () => false);
         _store = store;
         _options = options;
         _ready = ready;
@@ -41,6 +46,9 @@ internal sealed class LogSegmentSupply : IDisposable
     }
 
     public bool IsDiskFull => _isDiskFull;
+
+    /// <summary>The bytes of the log's live entries at its last look, which is about what the replicas have yet to flush.</summary>
+    public long LiveBytes { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     /// <summary>The size of the prepared segment, or 0 if there is none.</summary>
     public long ReadyBytes
@@ -205,8 +213,10 @@ internal sealed class LogSegmentSupply : IDisposable
 
         try
         {
-            if (wanted.Bytes < _options.SegmentBytes && !_options.HasRoom())
-                _store.DropAllFree();
+            if (_options.HasRoom())
+                _yieldingSince = null;
+            else
+                RequireRoom(wanted.Bytes);
             LogSegment segment = _store.Create(wanted);
             bool wasFull;
             lock (_gate)
@@ -244,6 +254,19 @@ internal sealed class LogSegmentSupply : IDisposable
         }
 
         _changed();
+    }
+
+    // Only flushes free the log, so they get the first chance at the last quarter of the reserve. If they do not fit even so, the log needs
+    // that space for the drop that makes them smaller. It never takes the little that a start writes.
+    private void RequireRoom(long bytes)
+    {
+        // Some file systems free the blocks of a deleted file only when the delete is durable.
+        _store.DropAllFree();
+        _store.Files.FlushDirectory(_store.Directory);
+        long reserve = _options.DiskReserveBytes, free = _store.Files.GetFreeBytes(_store.Directory), needed = bytes + (reserve / 32);
+        _yieldingSince = free < needed + Math.Min(reserve / 4, LiveBytes) ? _yieldingSince ?? Stopwatch.GetTimestamp() : null;
+        if (_yieldingSince is { } since && (free < needed || (Stopwatch.GetElapsedTime(since) < _options.FlushPatience && !_hasBacklog())))
+            throw DiskErrors.DiskFull(_store.Directory, bytes, free);
     }
 
     // Stores an error for the log thread, whose next TryTake throws it.

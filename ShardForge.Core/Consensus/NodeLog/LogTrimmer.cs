@@ -17,6 +17,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// </code>
 /// The log thus stays within its budget, or within twice what the replicas themselves need if that is more. Each roll frees one segment
 /// with entries, or several sparse ones; the rewritten entries fill at most half of the new segment.
+/// <para>On a disk without room, all old segments get these steps (R34). Such a log may never roll again, so the node repeats them by
+/// <see cref="WantShrink"/>.</para>
 /// <para>At a clean close usually little is live. The live records are rewritten into a fresh segment, so that the next start has little to
 /// read.</para>
 /// <para>All of this runs on the log thread.</para>
@@ -38,6 +40,14 @@ internal sealed partial class LogWriter
     private readonly Queue<LogEntry> _moving = [];                          // entries to rewrite; some may be dropped meanwhile
     private long _askedFor, _movedFor, _carriedFor;                         // the last segment for which each step was done
     private bool _leavesOld;                                                // the log is closing and rewrites its live entries
+    private bool _isShrinkWanted;
+
+    /// <summary>Has the log thread try again to free old segments. Any thread may call this.</summary>
+    public void WantShrink()
+    {
+        Volatile.Write(ref _isShrinkWanted, true);
+        _queue.Wake();
+    }
 
     private void Trim()
     {
@@ -104,15 +114,22 @@ internal sealed partial class LogWriter
     {
         Volatile.Write(ref _retainedBytes, RetainedNow());
         Trim();
-        long over = _retainedBytes - _options.RetainedBytesMax - (_options.RetainedBytesPerReplica * _log.ReplicaCount);
-        if (_supply.IsDiskFull)
-            over = Math.Max(over, 1);
-        if (over <= 0 || _segments.Count == 1 || _segments[0].LiveEntryCount == 0)
-            return;
+        Shrink();
+    }
 
+    private void Shrink()
+    {
         long neededBytes = 0;
         foreach (LogSegment segment in _segments)
             neededBytes += segment.LiveBytes;
+        _supply.LiveBytes = neededBytes;
+        long over = _retainedBytes - _options.RetainedBytesMax - (_options.RetainedBytesPerReplica * _log.ReplicaCount);
+        bool isOverBudget = over > 0;
+        if (_supply.IsDiskFull || !_options.HasRoom())
+            over = _retainedBytes;
+        if (over <= 0 || _segments.Count == 1 || _segments[0].LiveEntryCount == 0)
+            return;
+
         bool isMostlyNeeded = 2 * neededBytes > _retainedBytes;
         int toGo = 0;
         for (long left = over; left > 0 && toGo < _segments.Count - 1; toGo++)
@@ -121,7 +138,7 @@ internal sealed partial class LogWriter
         old = old[Move(old, isMostlyNeeded)..];
         // Entries that are merely queued for rewriting are not given up.
         if (old.Length > 0)
-            AskFor(old[^1].Number, givesUp: old[0].Number <= _askedFor && (isMostlyNeeded || _supply.IsDiskFull));
+            AskFor(old[^1].Number, givesUp: old[0].Number <= _askedFor && ((isOverBudget && isMostlyNeeded) || _supply.IsDiskFull));
     }
 
     /// <returns>How many of the segments will be freed by rewriting their entries.</returns>
@@ -155,7 +172,8 @@ internal sealed partial class LogWriter
         List<LogEntry> entries = [];
         List<LogReadRequest> onDisk = [];
         long bytes = 0;
-        while (bytes < MovedBytesPerBatch && _moving.TryPeek(out LogEntry? entry) && HasRoomToMove(bytes + entry.BodyBytes))
+        while (bytes < MovedBytesPerBatch && _moving.TryPeek(out LogEntry? entry)
+            && (entry.IsDropped || HasRoomToMove(bytes + entry.BodyBytes)))
         {
             _moving.Dequeue();
             if (entry.IsDropped)
@@ -169,9 +187,11 @@ internal sealed partial class LogWriter
         LogSegmentReader.ReadEntries(onDisk, (at, payload) => entries[at].Owner.Rewrite(entries[at], payload));
     }
 
-    // On a full disk, rewriting must not use the reserve, which is for votes and compaction marks.
+    // On a full disk, rewriting must not use the reserve, which is for votes and compaction marks. Nor may it count on segments that do
+    // not exist yet: an entry is rewritten as a whole, and its replica can append nothing until that is done.
     private bool HasRoomToMove(long bytes) =>
-        RoomBytes is var room && (room == long.MaxValue || room - bytes - LogFormat.BlockBytes > CommandReserveBytes);
+        (_options.HasRoom() ? RoomBytes : Math.Min(RoomBytes, AllocatedBytes - _queue.WaitingBytes)) is var room
+        && (room == long.MaxValue || room - bytes - LogFormat.BlockBytes > CommandReserveBytes);
 
     private void AskFor(long lastSegment, bool givesUp)
     {

@@ -60,7 +60,7 @@ internal sealed partial class LogWriter
         _removedIds = recovered.RemovedIds;
         _retainedBytes = RetainedNow();
         _pace = new GroupCommitDelay(ShortSleep.IsSupported ? options.GatherPause : TimeSpan.Zero, Stopwatch.Frequency);
-        _supply = new LogSegmentSupply(store, options, recovered.Ready, queue.Wake);
+        _supply = new LogSegmentSupply(store, options, recovered.Ready, queue.Wake, () => HasBacklog);
         _thread = LastResort.NewThread($"shardforge-log {options.NodeName}", Run);
     }
 
@@ -76,6 +76,10 @@ internal sealed partial class LogWriter
     public long RoomBytes => _isOutOfRoom ? 0 : _supply.IsDiskFull && _supply.ReadyBytes == 0
         ? Volatile.Read(ref _current).Bytes - Interlocked.Read(ref _offset) - _queue.WaitingBytes
         : long.MaxValue;
+
+    /// <summary>Whether accepted records need a segment that does not exist yet.</summary>
+    /// <remarks>A replica's compaction marks wait behind such a record, so until it is written, no flush frees anything.</remarks>
+    public bool HasBacklog => _queue.WaitingBytes is > 0 and long waiting && waiting + (CommandReserveBytes / MarksPart) > AllocatedBytes;
 
     /// <summary>The size limit of an atomic group of records, which must fit into one batch and into any later empty segment.</summary>
     public int AtomicBytesMax =>
@@ -94,6 +98,8 @@ internal sealed partial class LogWriter
             throw;
         }
     }
+
+    private long AllocatedBytes => Volatile.Read(ref _current).Bytes - Interlocked.Read(ref _offset) + _supply.ReadyBytes;
 
     // The segment may have been created with other settings, and its header bounds how far recovery looks for a torn batch.
     private int BatchBytesMax => Math.Min(_options.BatchBytesMax, _current.BatchBytesMax);
@@ -164,6 +170,8 @@ internal sealed partial class LogWriter
                 return;
             else if (idles && !came)
                 WriteIdlePromise();
+            if (Volatile.Read(ref _isShrinkWanted) && Interlocked.Exchange(ref _isShrinkWanted, value: false) && !_leavesOld)
+                Shrink();
             Trim();
             if (_expectedCount > 0)
                 _returning.Note(_queue.WaitForWriters(_expectedCount, _pace.Patience));

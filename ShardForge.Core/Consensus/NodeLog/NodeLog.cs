@@ -91,6 +91,9 @@ internal sealed class NodeLog : IAsyncDisposable
     /// <summary>Whether the application's deletes leave some of the room for commands to drops and timestamps (R34).</summary>
     public bool HasRoomForDeletes => _writer.RoomBytes > _writer.CommandReserveBytes / 4 * 5;
 
+    /// <inheritdoc cref="LogWriter.HasBacklog"/>
+    public bool HasBacklog => _writer.HasBacklog;
+
     /// <inheritdoc cref="IReplicaLog.HasRoomForElections"/>
     public bool HasRoomForElections => _writer.RoomBytes > _writer.CommandReserveBytes / 2;
 
@@ -204,6 +207,9 @@ internal sealed class NodeLog : IAsyncDisposable
             _removedBefore.Add(replica);
         }
     }
+
+    /// <inheritdoc cref="LogWriter.WantShrink"/>
+    public void WantShrink() => _writer.WantShrink();
 
     /// <inheritdoc cref="LogWriter.BeginRenewal"/>
     public long BeginRenewal() => _writer.BeginRenewal();

@@ -66,6 +66,9 @@ internal sealed record NodeLogOptions
     /// <summary>The delay before a write is retried on a full disk. The default is 100 ms.</summary>
     public TimeSpan FullDiskRetryDelay { get; init; } = TimeSpan.FromMilliseconds(100);
 
+    /// <summary>How long the log leaves the end of the disk's reserve to the flushes that free it. The default is 3 seconds.</summary>
+    public TimeSpan FlushPatience { get; init; } = TimeSpan.FromSeconds(3);
+
     /// <summary>
     /// Whether a separate thread prepares segments. Tests that need a deterministic order of file operations turn this off.
     /// </summary>
@@ -89,7 +92,7 @@ internal sealed record NodeLogOptions
     /// <summary>Called on any thread whenever a write or the creation of a segment finds the disk full.</summary>
     public Action? DiskIsFull { get; init; }
 
-    /// <summary>Whether the disk admits puts. Without room, the log makes small segments, and keeps no files for recycling.</summary>
+    /// <summary>Whether the disk admits puts. Without room, the log makes small segments, and frees all files that it can.</summary>
     public Func<bool> HasRoom { get; init; } = static () => true;
 
     public ILogger Logger { get; init; } = NullLogger.Instance;

@@ -10,6 +10,8 @@ internal sealed class ReplicaDisk(NodeCore core, Disk disk) : IReplicaDisk
 {
     public bool NeedsSpace => !core.Directory.HasRoom || !disk.HasRoom;
 
+    public long MarginBytes => disk.Reserve?.MarginBytes ?? 0;
+
     public bool IsNearlyOut => disk.Reserve is { IsNearlyOut: true } || core.Disks.LogDisk.Reserve is { IsNearlyOut: true };
 
     public bool HasLogRoom => core.Directory.Log.HasRoomForDeletes;

@@ -13,7 +13,7 @@ namespace ShardForge.Replication.Locks;
 /// Serves <see cref="TransactionRequest"/>s at a leader: status queries, heartbeats, hints, lock releases, history limits and closes.
 /// </summary>
 internal sealed class TransactionRequestHandler(
-    ReplicaCore core, ReplicaLocks locks, CommitHints hints, FollowerReads closedReads, HistoryLimitRaise history, WriteRoom room)
+    ReplicaCore core, ReplicaLocks locks, CommitHints hints, FollowerReads closedReads, HistoryLimitRaise history, DeletedData deleted)
     : ReplicaPart(core)
 {
     public async ValueTask<ShardResponse> AnswerAsync(TransactionRequest request, Epoch epoch, CancellationToken cancellationToken)
@@ -40,7 +40,7 @@ internal sealed class TransactionRequestHandler(
             }
 
             if (request.Question == TransactionRequestKind.DeletedOnFullDisk)
-                return new() { Status = ShardStatus.Ok, Epoch = shape.Epoch, Timestamp = room.DeletedBefore(request.Timestamp) };
+                return new() { Status = ShardStatus.Ok, Epoch = shape.Epoch, Timestamp = deleted.Before };
             if (request.Question == TransactionRequestKind.Close)
                 return await closedReads.CloseAsync(request.Timestamp, cancellationToken).ConfigureAwait(false);
 

@@ -334,8 +334,8 @@ internal enum TransactionRequestKind : byte
     Erase = 18,
 
     /// <summary>
-    /// Asks up to when the application has deleted data while the shard refused puts (R34). The timestamp is the present, and the keys are
-    /// unused. The response carries that time, or zero. Requires feature level 8.
+    /// Asks a shard that refuses puts for the history limit that would free the space of its deleted data (R34). The timestamp and the keys
+    /// are unused. The response carries that limit, or zero. Requires feature level 8.
     /// </summary>
     DeletedOnFullDisk = 34,
 }

@@ -5,7 +5,7 @@ using ShardForge.Replication.Staging;
 
 namespace ShardForge.Replication.Writes;
 
-/// <summary>Decides which writes a leader admits while disks are full, and remembers when the application has deleted data (R34).</summary>
+/// <summary>Decides which writes a leader admits while disks are full (R34).</summary>
 /// <remarks><code>
 /// puts                             stop first: when this node, or so many that no majority is left, have no room
 /// the application's deletes        use the reserve, but not the end of the log, which a drop and the timestamps of reads need
@@ -19,9 +19,6 @@ internal sealed class WriteRoom(ReplicaCore core, EngineStall stall, StagedTrans
     private const int ManyKeys = 64;
 
     private static readonly TimeSpan s_flushWait = TimeSpan.FromSeconds(1);
-
-    private bool _hasDeleted;
-    private ulong _deletedBefore;
 
     /// <summary>Whether a request should first await <see cref="PauseAsync"/>.</summary>
     public bool MustPause(WriteRequest request) => request.Writes.Length + (RunOf(request)?.Count ?? 0) > ManyKeys
@@ -49,16 +46,7 @@ internal sealed class WriteRoom(ReplicaCore core, EngineStall stall, StagedTrans
         if (write.Request is { Step: not WriteStep.Publish, Writes.Length: > ManyKeys }
             && Array.Exists(write.Request.Writes, each => staged.Affect(each.Key.Span, Timestamp.Max)))
             return "the rows of a large transaction are not cleaned up yet, so only drop and truncate can free their space";
-        Volatile.Write(ref _hasDeleted, true);
         return null;
-    }
-
-    /// <summary>Returns a timestamp after the deletes that were admitted while puts were refused, or zero if there were none.</summary>
-    public Timestamp DeletedBefore(Timestamp now)
-    {
-        if (Interlocked.Exchange(ref _hasDeleted, value: false))
-            Volatile.Write(ref _deletedBefore, now.Value);
-        return new(Volatile.Read(ref _deletedBefore));
     }
 
     // The requests that end a commit have no values either, and must never be held up.

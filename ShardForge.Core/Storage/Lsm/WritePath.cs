@@ -309,8 +309,13 @@ internal sealed class WritePath(LsmEnvironment environment, LsmContents contents
             return false;
         Memtable active = contents.Active;
         _memtableBytesMax = environment.Shared.MemtableBytes(_options, environment.Counters, active.UsedBytes);
-        return active.UsedBytes < _memtableBytesMax || active.IsEmpty || TryRotateLocked(isFull: true);
+        return active.UsedBytes < _memtableBytesMax || active.IsEmpty || TryRotateLocked(isFull: true) || MayOverflow(active);
     }
+
+    // If no flush fits on a node's disk, a stall would keep the replica from ever applying the drop that frees it (R34). Its node log can
+    // take only the reserve meanwhile, which bounds the overflow of all its engines together.
+    private bool MayOverflow(Memtable active) =>
+        active.UsedBytes < _memtableBytesMax + (4 * environment.Shared.DiskMarginBytes) && environment.Shared.NeedsSpace();
 
     private bool TryRotateLocked(bool isFull)
     {

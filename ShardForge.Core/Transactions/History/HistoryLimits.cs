@@ -19,10 +19,10 @@ internal static class HistoryLimits
         return Task.WhenAll(ShardsExcept(context, leftOut).Select(shard => AskAsync(context, shard, request, deadline)));
     }
 
-    /// <summary>Lets the history limit pass the deletes that a shard has admitted while it refused puts for lack of space (R34).</summary>
+    /// <summary>Lets the history limit pass the deletes of each shard that refuses puts for lack of space (R34).</summary>
     /// <remarks>
-    /// Whoever deletes then wants the space back now, and not after the history window. Other shards keep their history, and so do open
-    /// snapshots and holds.
+    /// Whoever has deleted data wants the space back now, and not after the history window. Other shards keep their history, and so do
+    /// open snapshots and holds.
     /// </remarks>
     public static Task PassDeletesAsync(TransactionContext context, Timestamp now, Deadline deadline)
     {
