@@ -93,8 +93,8 @@ internal sealed class Run(World world, Dice dice)
             Workloads = options.Workloads.Length == 0 ? plan.Workloads : options.Workloads.Split(','),
             Faults = options.Faults.Length == 0 ? plan.Faults : options.Faults.Split(','),
         };
-        Knobs.Choose(dice.Split());
-        LimitKnobs.Choose(dice.Split(), options.Knobs);
+        Knobs.Choose(dice.Split(), plan.Has(Setup.Full));
+        LimitKnobs.Choose(dice.Split(), options.Knobs, plan.Has(Setup.Full) ? FullDisks.SmallLimit : null);
         Homes.ColocatesByDefault = () => plan.Colocates;
         StagedOutcomes.DefaultBufferBytes = plan.StagingBytes;
         Report.Begin(options, plan.ToString());

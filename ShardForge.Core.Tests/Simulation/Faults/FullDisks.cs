@@ -8,6 +8,9 @@ internal sealed class FullDisks(Nemesis nemesis)
     /// <summary>The reserve and the segments of the log in such a seed, in proportions like the real ones.</summary>
     public const int ReserveBytes = 2 << 20, SegmentBytes = 128 << 10;
 
+    /// <summary>The limit that must shrink with the reserve, or the entries in flight when a disk fills would take all of it.</summary>
+    public const string SmallLimit = "StagedPublisher.StepBytesMax";
+
     // The ballast has 4 MB, which is more than a node needs to admit puts again.
     private const int Parts = 250, PartBytes = 16_000;
 
@@ -26,10 +29,10 @@ internal sealed class FullDisks(Nemesis nemesis)
 
     private async Task RunAsync()
     {
-        // Every disk must have the ballast and one reserve. Slots and archives keep the space, as the manual says.
+        // Every disk must have the ballast and one reserve. Slots, archives and backups keep the space, as the manual says.
         if (!_world.Plan.Has(Setup.Full) || _world.Members.Count is not (1 or 3) || _world.Plan.MixesEngines
             || (_world.Plan.Setups & (Setup.Cold | Setup.Disks | Setup.Upgrade)) != Setup.None
-            || _world.Plan.Workloads.Any(static name => name is "slot" or "archive" or "schedule"))
+            || _world.Plan.Workloads.Any(static name => name is "slot" or "archive" or "schedule" or "backup"))
             return;
         string? way = _dice.Pick(s_ways);
         await CallAsync(_dice.Pick(_world.Serving), "stores the ballast", (db, sql) => way is null ? PutAsync(db) : LoadAsync(sql));
@@ -37,6 +40,7 @@ internal sealed class FullDisks(Nemesis nemesis)
         // Rows that are not published yet can only be dropped.
         if (way == "delete from ballast")
             await Disasters.UntilPublishedAsync(_world);
+        await UntilReplicatedAsync();
         await nemesis.AimAsync();
 
         // One of three nodes may be down, and the others need not all be full.
@@ -48,7 +52,10 @@ internal sealed class FullDisks(Nemesis nemesis)
             $"The disk of {string.Join(" and ", full.Select(static each => each.Name))} stays full"
             + (lost is null ? "" : $", and {lost.Name} is off"));
         IDisposable? down = lost?.CutPower();
+        Array.ForEach(full, static machine => machine.Disk.CommitJournal());
         IDisposable[] limits = Array.ConvertAll(full, machine => machine.Disk.Fill(_dice.Pick(0, 100_000, 400_000, 700_000)));
+        using CancellationTokenSource over = new();
+        Task watching = Task.WhenAll(TraceAsync(over.Token), CommitJournalsAsync(full, over.Token));
         Machine[] serving = [.. _world.Serving.Where(each => each != lost)];
         await nemesis.LastAsync();
         await Task.Delay(TimeSpan.FromSeconds(1));
@@ -65,11 +72,65 @@ internal sealed class FullDisks(Nemesis nemesis)
             way is null ? db.DeleteRangeAsync("ballast/", "ballast0").AsTask() : sql.QueryAsync(way));
         await nemesis.UntilServingAsync(serving);
         down?.Dispose();
-        await World.UntilAsync("no disk is full", () => World.FindAsync(full, static machine => machine.CallAsync(
-            static node => Task.FromResult(node.Db is { } db ? FindFullDisk(db) : "it is closed"), otherwise: "it does not answer")));
+
+        // A shard that takes writes again keeps deleted rows for the history window, even if one of its disks is full.
+        if (order.Length == 1 || _world.Plan.HasShortHistory || way is not (null or "delete from ballast"))
+        {
+            await World.UntilAsync("no disk is full", () => World.FindAsync(full, static machine => machine.CallAsync(
+                static node => Task.FromResult(node.Db is { } db ? FindFullDisk(db) : "it is closed"), otherwise: "it does not answer")));
+        }
+
+        await over.CancelAsync();
+        await watching;
         Array.ForEach(limits, static limit => limit.Dispose());
         await CallAsync(serving[0], "drops the ballast", static (_, sql) => sql.QueryAsync("drop table if exists ballast"));
     }
+
+    // A disk that fills before its node has got the ballast can never hold it, and so cannot be part of a majority.
+    private async Task UntilReplicatedAsync()
+    {
+        List<(ShardId Shard, LogIndex Index)> applied = [];
+        foreach (Machine machine in _world.Members)
+        {
+            applied.AddRange(await machine.CallAsync(static node =>
+                Task.FromResult(node.Db?.Node.Replicas.Select(static each => (each.Shard, each.AppliedIndex)).ToArray())) ?? []);
+        }
+
+        await World.UntilAsync("every node has the ballast", () => World.FindAsync(_world.Members, machine => machine.CallAsync(
+            node => Task.FromResult(node.Db is { } db && applied.TrueForAll(wanted =>
+                db.Node.Replicas.Any(each => each.Shard == wanted.Shard && each.AppliedIndex >= wanted.Index)) ? null : "it is behind"),
+            otherwise: "it does not answer")));
+    }
+
+    // Without this, a trace does not show where the space has gone.
+    private async Task TraceAsync(CancellationToken over)
+    {
+        for (int seconds = 1; !over.IsCancellationRequested; seconds *= 2)
+        {
+            foreach (Machine machine in _world.Members)
+            {
+                string? state = await machine.CallAsync(static node => Task.FromResult(node.Db is { } db ? Describe(db) : null));
+                Report.Detail($"has {machine.Disk.DescribeSpace()}. {state}", machine.Name);
+            }
+
+            await Task.WhenAny(Task.Delay(TimeSpan.FromSeconds(seconds), over));
+        }
+    }
+
+    // A simulated disk keeps a deleted file until its directory is fsynced, and a real one only for a moment.
+    private static async Task CommitJournalsAsync(Machine[] machines, CancellationToken over)
+    {
+        while (!over.IsCancellationRequested)
+        {
+            Array.ForEach(machines, static machine => machine.Disk.CommitJournal());
+            await Task.WhenAny(Task.Delay(TimeSpan.FromSeconds(1), over));
+        }
+    }
+
+    private static string Describe(ShardForgeCluster db) => string.Join(' ', db.Node.Replicas
+        .Select(static each => $"Replica {each.Replica} has applied {each.AppliedIndex}, with {each.EngineStatistics?.MemtableBytes >> 10} "
+            + $"KiB in memory, {(each.HasStagedWrites ? "staged writes, " : "")}and history from {each.HistoryLimit.Time:mm:ss}.")
+        .Concat(db.GetStatus().ProblemDetails.Select(static each => each.Text)));
 
     private static string? FindFullDisk(ShardForgeCluster db) =>
         db.GetStatus().ProblemDetails.FirstOrDefault(static each => each.Kind == HealthProblemKinds.DiskFull) is not { } problem ? null

@@ -52,6 +52,14 @@ internal sealed class SimulatedDisk
         return new Undo(() => _memory.CapacityBytes = long.MaxValue);
     }
 
+    /// <summary>Makes all changes of names durable, as a file system's journal does every few seconds. That frees deleted files.</summary>
+    public void CommitJournal() => Durability.Unsynced.Commit();
+
+    /// <summary>Tells what takes the space, in KiB.</summary>
+    public string DescribeSpace() => $"{_memory.GetFreeBytes(DataDirectory) >> 10} KiB free; " + string.Join(", ", ListFiles(Root, "")
+        .GroupBy(static path => path.EndsWith("/reserve", StringComparison.Ordinal) ? path : Path.GetDirectoryName(path))
+        .Select(files => $"{files.Key} {files.Sum(path => (long)Read(path).Length) >> 10} in {files.Count()}"));
+
     /// <summary>Makes one of the next operations of a kind fail, unless the result is disposed before.</summary>
     public IDisposable FailOne(FileOperationKind kind)
     {

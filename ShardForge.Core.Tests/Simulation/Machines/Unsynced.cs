@@ -19,6 +19,8 @@ internal sealed class Unsynced(FaultyFileSystem files)
     public static bool IsPending(NameJournal journal, string directory) =>
         ChangesOf(journal).Exists(change => change.Pending.Contains(directory));
 
+    public void Commit() => Array.ForEach([.. Changes.SelectMany(static each => each.Pending).Distinct()], JournalOf(files).Flush);
+
     /// <summary>Returns a file that is open or has unsynced bytes, or null.</summary>
     public FaultyContent? Find(string path) => ContentsOf(files).GetValueOrDefault(path);
 

@@ -43,9 +43,13 @@ internal static class Knobs
     /// <summary>For each such fault in force, whether a request to a service of another node fails.</summary>
     public static List<Func<PeerService, bool>> Failures { get; } = [];
 
-    public static void Choose(Dice dice)
+    public static void Choose(Dice dice, bool fillsDisks)
     {
         (s_retainedLogBytes, s_logTailBytes) = dice.Pick((0, 1 << 10), (256 << 10, 1 << 10), (256 << 10, 64 << 10), (64 << 20, 16 << 20));
+
+        // With a tiny tail, any follower that is a moment behind needs a snapshot, which no full disk holds.
+        if (fillsDisks)
+            (s_retainedLogBytes, s_logTailBytes) = (Math.Clamp(s_retainedLogBytes, 1 << 20, 4 << 20), FullDisks.ReserveBytes / 2);
         (s_logCacheBytes, s_messageBytes) = (dice.Pick(1 << 10, 4 << 20), dice.Pick(4 << 10, 256 << 10));
         (s_closedLag, Suspicions, EarlyTimeouts, Refusals) = (TimeSpan.FromMilliseconds(dice.Pick(0, 20, 3_000)), 0, 0, 0);
         s_smallTableRows = dice.Pick(2, 2, 1_000);

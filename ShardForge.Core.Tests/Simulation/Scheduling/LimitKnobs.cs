@@ -54,7 +54,8 @@ internal static class LimitKnobs
     /// <summary>Makes some limits and periods small. Each has its own dice, so that it keeps its value when others are left out.</summary>
     /// <param name="dice">The source of all choices.</param>
     /// <param name="names">The knobs to set, <see cref="Every"/>, <see cref="None"/>, or nothing if the seed is to choose.</param>
-    public static void Choose(Dice dice, string names)
+    /// <param name="required">A knob that is set in any case, or null.</param>
+    public static void Choose(Dice dice, string names, string? required = null)
     {
         (ulong salt, int oneIn) = (dice.Next(), dice.Pick(0, 10, 4, 2, 1));
         Type[] tables = [.. Probes.Assemblies.Select(static each => Assembly.Load(each).GetType(HookAttribute.Table)!)];
@@ -63,7 +64,7 @@ internal static class LimitKnobs
         {
             Dice own = DiceOf(knob.Name);
             long value = own.Pick(knob.Values);
-            bool isSmall = IsDrawn(knob.Name, own);
+            bool isSmall = IsDrawn(knob.Name, own) || string.Equals(knob.Name, required, StringComparison.Ordinal);
             foreach (Type table in tables)
                 table.GetField(knob.Name)?.SetValue(null, isSmall ? value ^ (knob.Constant ?? 0) : 0);
             if (isSmall)
