@@ -35,7 +35,7 @@ internal sealed class LockRequestOrderTests
     public async Task R60_A_shard_that_released_with_the_commit_is_told_only_if_a_leader_has_collected_the_locks([Values] bool collects)
     {
         await using StubShards world = new();
-        world.Context.RowLocks.CountRecovery();
+        world.Context.RowLocks.CountRecovery(SlotRange.All);
         (ClientTransaction rows, ClientTransaction keys) = (world.Begin(), world.Begin());
         await LockAsync(rows, s_low, s_high);
         await keys.GetForUpdateAsync([world.Key(1), world.Key(2), world.Key(2, 1)], default);

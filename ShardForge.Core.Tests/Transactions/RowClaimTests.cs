@@ -59,7 +59,7 @@ internal sealed class RowClaimTests
             if (request.Draws is null)
                 return Grant([.. request.Items.Select(static item => ResultOf(item.Key))]);
             if (isCollected)
-                world.Context.RowLocks.CountRecovery();
+                world.Context.RowLocks.CountRecovery(SlotRange.All);
             RowLockAnswer answer = new([.. request.Items.Select(static item => ResultOf(item.Key)), ResultOf(drawn)], [], 0);
             return Status(ShardStatus.Ok) with { RowLocks = answer with { Drawn = new([7], [drawn]) } };
         };
@@ -72,6 +72,21 @@ internal sealed class RowClaimTests
         Assert.That(world.Sent<RowLockRequest>().Sum(static each => each.Items.Count), Is.EqualTo(isCollected ? 5 : 2));
 
         static RowLockResult ResultOf(byte[] key) => new(RowLockOutcome.Absent, Written: new(100UL + NamespaceKey.BytesOf(key)[^1]));
+    }
+
+    [TestCase(0x9000, 2)]
+    [TestCase(0x1000, 1)]
+    public async Task R60_A_request_in_flight_is_sent_again_only_if_the_locks_of_its_own_slot_are_collected(int collected, int requests)
+    {
+        await using StubShards world = new();
+        world.Answer = _ =>
+        {
+            if (world.Context.RowLocks.Recoveries == 0)
+                world.Context.RowLocks.Report(new((ushort)collected, (ushort)(collected + 0xFFF)), isRecovery: true);
+            return Grant([new RowLockResult(RowLockOutcome.Absent)]);
+        };
+        await world.Begin().Rows.TryLockAsync([Item(Row(0x9001, 2))], draw: null, default);
+        Assert.That(world.Sent<RowLockRequest>().Count(), Is.EqualTo(requests));
     }
 
     [Test]

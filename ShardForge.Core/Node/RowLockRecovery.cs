@@ -117,7 +117,7 @@ internal sealed class RowLockRecovery : IPeerRequestHandler, ILockHolders
     {
         SlotRange slots = new ShardReader(question).Slots();
         List<ReportedKeyLock> locks = [];
-        _context.RowLocks.CountRecovery();
+        _context.RowLocks.CountRecovery(slots);
         foreach ((_, TransactionLocks open) in _context.OpenLocks)
             open.Report(slots, locks);
         ArrayBufferWriter<byte> bytes = new();

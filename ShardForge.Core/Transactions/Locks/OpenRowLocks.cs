@@ -14,8 +14,8 @@ internal sealed class OpenRowLocks
     public StandingLocks Standing { get; } = new();
 
     /// <summary>
-    /// Counts how often a new leader has collected this node's locks. A grant in flight during a collection is missing from the report and
-    /// must be requested again (R60).
+    /// Counts how often a leader has collected this node's locks. A grant in flight during a collection of its slot is missing from the
+    /// report and must be requested again (R60).
     /// </summary>
     public long Recoveries => Standing.Recoveries;
 
@@ -23,7 +23,13 @@ internal sealed class OpenRowLocks
     public long RequestCount => Volatile.Read(ref _requestCount);
 
     /// <summary>Counts a collection. Call this before reading the locks to report.</summary>
-    public void CountRecovery() => Standing.CountRecovery(slots: null);
+    public void CountRecovery(SlotRange slots) => Standing.CountRecovery(slots);
+
+    /// <summary>Whether a leader may have collected locks in these slots since <see cref="Recoveries"/> had some value.</summary>
+    public bool WasCollected(SlotRange slots, long since) => Standing.WasCollected(slots, since);
+
+    /// <inheritdoc cref="WasCollected(SlotRange, long)"/>
+    public bool WasCollected(Slot slot, long since) => Standing.WasCollected(slot, since);
 
     public void CountRequest() => Interlocked.Increment(ref _requestCount);
 
@@ -42,7 +48,7 @@ internal sealed class OpenRowLocks
     public List<ReportedRowLock> Report(SlotRange slots, bool isRecovery)
     {
         if (isRecovery)
-            Standing.CountRecovery(slots);
+            CountRecovery(slots);
         List<ReportedRowLock> found = [];
         foreach ((_, TransactionRowLocks locks) in _open)
             locks.Report(slots, found);

@@ -27,6 +27,8 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
 
     private bool HasBegun => _asked.Length + _unasked.Length > 0;
 
+    private bool MayBeCollected => context.RowLocks.Recoveries != _recoveriesAtFirst;
+
     public Task Released { get; private set; } = Task.CompletedTask;
 
     /// <returns>A result for each requested lock, and then for each drawn key. No result is postponed.</returns>
@@ -219,7 +221,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
 
         // The commit has released the locks in some shards. Tell those anyway if a leader has rebuilt its lock table meanwhile, because it
         // may have restored the locks after the commit.
-        bool isCertain = context.RowLocks.Recoveries == _recoveriesAtFirst && !_mayBeOvertaken;
+        bool isCertain = !_mayBeOvertaken && !(MayBeCollected && _asked.Concat(_unasked).Any(WasCollected));
         IReadOnlyList<ShardId>? done = isCertain ? releasedIn : null;
         RowLockRequest request = NewRelease(RowLockStep.End, _mayBeOvertaken);
         context.Background.Track(Released = RunQuietlyAsync(Released, deadline => TellAllAsync(request, done, deadline)));
@@ -233,6 +235,8 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         else if (context.TimeProvider.GetElapsedTime(_created) >= young && !owner.IsEmpty)
             context.Background.Track(RunQuietlyAsync(Task.CompletedTask, SendHeartbeatsAsync));
     }
+
+    private bool WasCollected(SlotRange slots) => context.RowLocks.WasCollected(slots, _recoveriesAtFirst);
 
     private ValueTask SendHeartbeatsAsync(Deadline deadline) =>
         TellAllAsync(new RowLockRequest { Step = RowLockStep.Heartbeat, Transaction = transaction.Id }, except: null, deadline);
@@ -248,7 +252,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
             using DeferredWakes together = DeferredWakes.Begin();
             sent.Clear();
             ShardMap map = context.Router.Maps.Current!;
-            foreach (SlotRange slots in context.RowLocks.Recoveries == _recoveriesAtFirst ? _asked : [.. _asked.Union(_unasked)])
+            foreach (SlotRange slots in MayBeCollected ? [.. _asked.Union(_unasked.Where(WasCollected))] : _asked)
             {
                 foreach (ShardRoute route in map.FindAll(slots))
                 {

@@ -6,16 +6,17 @@ namespace ShardForge.Transactions.Locks;
 
 /// <summary>The rows that this node's transactions may lock FOR KEY SHARE without a request, until a leader recalls them (R292).</summary>
 /// <remarks>
-/// A transaction reads <see cref="Recoveries"/>, finds the row here, and records its lock only if that count is unchanged. A report first
-/// drops the rows, then raises the count, and then reads the transactions' records. So a lock is either reported or requested after all.
-/// Thread-safe.
+/// A transaction reads <see cref="Recoveries"/>, finds the row here, and records its lock only if its slot was not collected since. A
+/// report first drops the rows and marks their slots, then raises the count, and then reads the transactions' records. So a lock is either
+/// reported or requested after all. Thread-safe.
 /// </remarks>
 internal sealed class StandingLocks
 {
-    private const int KeysMax = 65_536, SeenCount = 16_384;
+    private const int KeysMax = 65_536, SeenCount = 16_384, SlotsPerMark = 256;
 
     private readonly Lock _gate = new();
     private readonly ConcurrentDictionary<byte[], Grant> _grants = new(KeyComparer.Instance);
+    private readonly long[] _collectedAt = new long[Slot.Count / SlotsPerMark];
     private int[]? _seen;
     private long _recoveries;
     private int _count;
@@ -24,6 +25,21 @@ internal sealed class StandingLocks
 
     /// <inheritdoc cref="OpenRowLocks.Recoveries"/>
     public long Recoveries => Volatile.Read(ref _recoveries);
+
+    /// <inheritdoc cref="OpenRowLocks.WasCollected(SlotRange, long)"/>
+    public bool WasCollected(SlotRange slots, long since)
+    {
+        for (int mark = slots.First / SlotsPerMark; Recoveries != since && mark <= slots.Last / SlotsPerMark; mark++)
+        {
+            if (Volatile.Read(ref _collectedAt[mark]) > since)
+                return true;
+        }
+
+        return false;
+    }
+
+    /// <inheritdoc cref="OpenRowLocks.WasCollected(SlotRange, long)"/>
+    public bool WasCollected(Slot slot, long since) => WasCollected(new SlotRange(slot.Value, slot.Value), since);
 
     /// <summary>Returns the result for a transaction with a lock lease, or null if it has to ask the leader.</summary>
     public RowLockResult? Find(RowLockItem item, ulong lease) =>
@@ -38,12 +54,12 @@ internal sealed class StandingLocks
         return Interlocked.Exchange(ref (_seen ??= new int[SeenCount])[hash % SeenCount], mark) == mark;
     }
 
-    /// <summary>Keeps a grant, unless a leader has collected this node's locks since it was requested.</summary>
+    /// <summary>Keeps a grant, unless a leader has collected the locks of its slot since it was requested.</summary>
     public void Add(RowLockItem item, ulong lease, Timestamp written, long recoveries)
     {
         lock (_gate)
         {
-            if (recoveries != _recoveries)
+            if (WasCollected(NamespaceKey.SlotOf(item.Key), recoveries))
                 return;
             if (++_count > KeysMax)
             {
@@ -55,13 +71,14 @@ internal sealed class StandingLocks
         }
     }
 
-    /// <summary>Gives up the locks in some slots, if any are given, and counts a collection.</summary>
-    public void CountRecovery(SlotRange? slots)
+    /// <summary>Gives up the locks in some slots, and counts their collection.</summary>
+    public void CountRecovery(SlotRange slots)
     {
         lock (_gate)
         {
-            if (slots is { } recalled)
-                GiveUpLocked(recalled);
+            GiveUpLocked(slots);
+            for (int mark = slots.First / SlotsPerMark; mark <= slots.Last / SlotsPerMark; mark++)
+                Volatile.Write(ref _collectedAt[mark], _recoveries + 1);
             Interlocked.Increment(ref _recoveries);
         }
     }

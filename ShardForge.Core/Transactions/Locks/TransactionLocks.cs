@@ -226,8 +226,12 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
         HeldKey held = new(read.Value, read.Timestamp);
         lock (_gate)
         {
-            if (context.RowLocks.Recoveries != recoveries)
+            if (context.RowLocks.Recoveries != recoveries
+                && context.RowLocks.WasCollected(context.Router.Maps.Current!.PartitionRule.SlotOf(key), recoveries))
+            {
                 return null;
+            }
+
             _held[key] = held;
         }
 

@@ -192,7 +192,7 @@ internal sealed class TransactionRowLocks
         };
         try
         {
-            // If a new leader collected this node's locks meanwhile, the report lacked these grants, so request them again (R60).
+            // If a leader collected the locks of these keys meanwhile, the report lacked these grants, so request them again (R60).
             while (true)
             {
                 long recoveries = _context.RowLocks.Recoveries;
@@ -216,8 +216,12 @@ internal sealed class TransactionRowLocks
     {
         lock (_gate)
         {
-            if (_context.RowLocks.Recoveries != recoveries)
-                return false;
+            for (int i = 0; i < items.Length && _context.RowLocks.Recoveries != recoveries; i++)
+            {
+                if (_context.RowLocks.WasCollected(NamespaceKey.SlotOf(items[i].Key), recoveries))
+                    return false;
+            }
+
             if (items.Length > _claims.Count)
                 _claims.EnsureCapacity(_claims.Count + items.Length);
             _undo?.EnsureCapacity(_undo.Count + items.Length);

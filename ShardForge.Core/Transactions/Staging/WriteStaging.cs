@@ -109,7 +109,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
             .Select(static each => each.Key));
 
         // A new leader may have restored the locks from the claims (R60). They stay then, so that a rollback releases them.
-        if (overlaps || context.RowLocks.Recoveries == recoveries)
+        if (overlaps || !replaced.Exists(key => context.RowLocks.WasCollected(NamespaceKey.SlotOf(key), recoveries)))
             Rows.Forget(replaced, _running);
         Writes.ReplaceWith(new StagedView(context, this, staged, _highestSent, slots), keyCount);
         transaction.ReleaseUnusedMemory();
