@@ -66,10 +66,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
         Report.Phase("first placement");
         foreach (IGrouping<string, Customer> database in Shop.DatabasesOf(benchmark, _customers))
             await RunAsync(_nodes[0], shop => shop.CreateAsync(database));
-
-        // Nodes that all read a large catalog at once would keep its leader busy for seconds.
-        foreach (Member node in _nodes)
-            _homes = await CallAsync(node.Process, () => Shop.FindHomesAsync(node.Db));
+        _homes = await CallAsync(_nodes[0].Process, () => Shop.FindHomesAsync(_nodes[0].Db));
         Report.Phase("databases");
 
         Usage[] before = Read();

@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -106,6 +107,25 @@ public sealed class CatalogStorageTests
     }
 
     [Test]
+    public async Task R43_a_session_reads_the_rows_of_a_version_only_if_the_load_that_it_has_met_fails([Values] bool fails)
+    {
+        (CatalogVersions versions, CatalogImage catalog) = (new(), Next(CatalogImage.Empty, 1, "a"));
+        TaskCompletionSource opened = new();
+        using CancellationTokenSource cancel = new();
+        Task first = versions.ReadAsync(new Rows(catalog) { Opened = opened.Task }, cancel.Token).AsTask();
+        Rows ofSecond = new(catalog);
+        Task<CatalogImage> second = versions.ReadAsync(ofSecond, default).AsTask();
+        if (fails)
+            await cancel.CancelAsync();
+        else
+            opened.SetResult();
+
+        await first.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        Assert.That((await second).Schemas, Is.EqualTo(["public", "a"]));
+        Assert.That(ofSecond.Scans > 0, Is.EqualTo(fails));
+    }
+
+    [Test]
     public async Task A_node_forgets_a_database_when_its_drop_is_committed()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
@@ -155,15 +175,19 @@ public sealed class CatalogStorageTests
 
         public int Scans { get; private set; }
 
+        /// <summary>Scans wait for this task.</summary>
+        public Task Opened { get; init; } = Task.CompletedTask;
+
         public ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken) =>
             new([.. keys.Select(key => _rows.TryGet(key.ToArray(), out byte[]? value) ? value : null)]);
 
-        public IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
-            PlacedRange range, ScanOptions options, CancellationToken cancellationToken)
+        public async IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(
+            PlacedRange range, ScanOptions options, [EnumeratorCancellation] CancellationToken cancellationToken)
         {
             Scans++;
-            return _rows.ToMap().In(range.Keys, reverse: false).Select(static row => KeyValuePair.Create(row.Key, row.Value!))
-                .ToAsyncEnumerable();
+            await Opened.WaitAsync(cancellationToken);
+            foreach (SortedMapEntry row in _rows.ToMap().In(range.Keys, reverse: false))
+                yield return KeyValuePair.Create(row.Key, row.Value!);
         }
 
         public Guid NextRowId() => throw new NotSupportedException();

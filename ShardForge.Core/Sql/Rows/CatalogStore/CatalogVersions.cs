@@ -21,6 +21,7 @@ internal sealed class CatalogVersions
     private readonly Lock _gate = new();
     private readonly List<CatalogImage> _images = [];       // the most recently built one comes first
     private readonly Queue<CatalogImage> _withCaches = new();
+    private readonly Dictionary<Guid, Task> _loading = [];
     private readonly SharedKey _version = new(CatalogRows.VersionKey);
     private volatile CatalogImage? _expected;
     private volatile Tuple<byte[], CatalogImage>? _last;
@@ -78,9 +79,40 @@ internal sealed class CatalogVersions
         }
     }
 
+    // The sessions of a node share the load of a version. Otherwise the catalog's leader would scan it for each of them after a start.
     private async ValueTask<CatalogImage> FindOrLoadAsync(byte[] row, IRowStore store, CancellationToken cancellationToken)
     {
         (Guid version, _, long number) = CatalogRows.ReadVersion(row);
+        TaskCompletionSource? own = null;
+        Task? loading;
+        lock (_gate)
+        {
+            if (_images.Find(image => image.Version == version) is { } known)
+                return known;
+            if (!_loading.TryGetValue(version, out loading))
+                _loading.Add(version, (own = new(TaskCreationOptions.RunContinuationsAsynchronously)).Task);
+        }
+
+        try
+        {
+            // If that load fails, the waiters do not queue again, or each would wait for the timeouts of all before it.
+            if (loading is not null)
+                await loading.WaitAsync(cancellationToken).ConfigureAwait(false);
+            return await LoadAsync(version, number, store, cancellationToken).ConfigureAwait(false);
+        }
+        finally
+        {
+            if (own is not null)
+            {
+                lock (_gate)
+                    _loading.Remove(version);
+                own.SetResult();
+            }
+        }
+    }
+
+    private async ValueTask<CatalogImage> LoadAsync(Guid version, long number, IRowStore store, CancellationToken cancellationToken)
+    {
         CatalogImage nearest;
         lock (_gate)
         {
