@@ -9,7 +9,7 @@ internal readonly record struct LockLease(ulong Number, string NodeId, ulong Run
 /// <summary>The cluster's lock leases, which the metadata group stores and the oracle sends with its timestamps.</summary>
 /// <param name="Version">A counter of the changes, which is zero until the first lease begins.</param>
 /// <param name="LastEnd">The version at which a lease last ended, or zero.</param>
-/// <param name="Live">The leases that have not ended, at most one for each node.</param>
+/// <param name="Live">The leases that have not ended, at most one for each node, in the order of their numbers.</param>
 internal sealed record LockLeases(ulong Version, ulong LastEnd, IReadOnlyList<LockLease> Live)
 {
     /// <summary>
@@ -22,10 +22,14 @@ internal sealed record LockLeases(ulong Version, ulong LastEnd, IReadOnlyList<Lo
     /// <summary>Whether a lease is known to have ended. A lease that began after this version of the list has not.</summary>
     public bool HasEnded(ulong number)
     {
-        for (int i = 0; i < Live.Count; i++)
+        // Each transaction asks several times, so this must not take longer with each node.
+        for (int low = 0, high = Live.Count - 1; low <= high;)
         {
-            if (Live[i].Number == number)
+            int middle = (low + high) / 2;
+            ulong found = Live[middle].Number;
+            if (found == number)
                 return false;
+            (low, high) = found < number ? (middle + 1, high) : (low, middle - 1);
         }
 
         return number != 0 && number <= Version;
