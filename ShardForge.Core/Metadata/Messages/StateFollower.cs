@@ -9,6 +9,7 @@ namespace ShardForge.Metadata.Messages;
 /// Each request is a long poll, so changes arrive at once and an idle cluster costs little. A poll without news moves on to the next
 /// member, because the one that was asked may have left the group, and be waiting for this node in turn. After a failed poll, one of
 /// the other nodes is asked, because all known members may have been replaced while this node was away.
+/// <para>A large cluster has both a larger state and more changes at once. So its nodes rest after one, and get the next together.</para>
 /// </remarks>
 /// <param name="options">The node's options.</param>
 /// <param name="known">The latest known state.</param>
@@ -18,6 +19,9 @@ namespace ShardForge.Metadata.Messages;
 internal sealed class StateFollower(MetadataOptions options, KnownClusterState known, MetadataClient client, Action<ClusterState> publish,
     CancellationToken stop)
 {
+    private const int NodesWithoutRest = 8;
+
+    private static readonly TimeSpan s_restPerNode = TimeSpan.FromMilliseconds(3);
     private static readonly TimeSpan s_waitMax = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan s_timeout = TimeSpan.FromSeconds(4);
 
@@ -52,6 +56,8 @@ internal sealed class StateFollower(MetadataOptions options, KnownClusterState k
             bool hasAnswered = await PollAsync(target, state, s_waitMax).ConfigureAwait(false);
             if (!hasAnswered || known.State.Version == state.Version)
                 rotation++;
+            else if (state.MemberCount > NodesWithoutRest)
+                await Task.Delay(s_restPerNode * (state.MemberCount - NodesWithoutRest), stop).ConfigureAwait(false);
             failures = hasAnswered ? 0 : failures + 1;
             if (hasAnswered)
                 continue;
