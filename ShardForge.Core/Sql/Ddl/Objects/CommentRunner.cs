@@ -37,12 +37,23 @@ internal sealed class CommentRunner(DdlContext context)
             { Kind: ObjectKind.Trigger or ObjectKind.Policy or ObjectKind.Rule }
                 when RowRuleRunner.Get(context.Catalog.FindRules(Oids.IdOf(target.Oid)), comment.Kind, comment.Column, target.Relation!)
                     is var rule => new CommentKey(rule.Class, Oids.Of(rule.Id)),
-            _ => new CommentKey("pg_constraint", FindConstraint(target, comment.Column)
-                ?? throw new SqlException(SqlState.UndefinedObject, $"constraint \"{comment.Column}\" for {target} does not exist")),
+            _ => new CommentKey("pg_constraint", FindConstraint(target, comment.Column) ?? throw NoConstraint(target, comment.Column)),
         };
         context.Change.Use(target);
         StoredEntry row = ObjectTables.RowOf(key, comment.Text);
         context.Store.Put(row.Key, string.IsNullOrEmpty(comment.Text) ? null : row.Value);
+    }
+
+    // The name of a not-null constraint is not stored. It shows by its default form, or by coming from a dump, which turns this setting
+    // off and names only constraints that exist.
+    private SqlException NoConstraint(NamedObject target, string name)
+    {
+        bool hasNotNull = target.Definition is UserType domain ? domain.IsNotNull
+            : target.Relation?.Columns.Any(static column => column.IsNotNull) == true;
+        bool isDump = context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is "off" or "false";
+        return hasNotNull && (isDump || name.Contains("_not_null", StringComparison.Ordinal))
+            ? SqlException.NotSupported("A comment on a not-null constraint")
+            : new SqlException(SqlState.UndefinedObject, $"constraint \"{name}\" for {target} does not exist");
     }
 
     private uint? FindConstraint(NamedObject target, string name) => target.Definition is UserType domain

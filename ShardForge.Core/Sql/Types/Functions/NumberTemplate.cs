@@ -12,6 +12,9 @@ namespace ShardForge.Sql.Types.Functions;
 /// </remarks>
 internal sealed class NumberTemplate
 {
+    public const int RomanWidth = 15;
+
+    private const int RomanLargest = 3999;
     private const string EscapedQuote = "\\\"";
 
     private static readonly string[] s_pieces =
@@ -276,11 +279,28 @@ internal sealed class NumberTemplate
 
     private string FormatRoman(SqlNumeric value)
     {
-        const int Width = 15;
         SqlNumeric rounded = value.Round(0);
-        if (!value.IsFinite || rounded.Digits < 1 || rounded.Digits > 3999)
-            return new string('#', Width);
-        int rest = (int)rounded.Digits;
+        if (!value.IsFinite || rounded.Digits < 1 || rounded.Digits > RomanLargest)
+            return new string('#', RomanWidth);
+        string text = ToRoman((int)rounded.Digits);
+        return _isUnpadded ? text : text.PadLeft(RomanWidth);
+    }
+
+    /// <summary>Returns the value of a Roman numeral in capitals, or null if it is not in the standard form.</summary>
+    public static int? ParseRoman(string numeral)
+    {
+        (int value, int at) = (0, 0);
+        foreach ((int number, string sign) in s_romans)
+        {
+            for (; numeral.AsSpan(at).StartsWith(sign, StringComparison.Ordinal); at += sign.Length)
+                value += number;
+        }
+
+        return value is > 0 and <= RomanLargest && ToRoman(value) == numeral ? value : null;
+    }
+
+    private static string ToRoman(int rest)
+    {
         StringBuilder text = new();
         foreach ((int number, string sign) in s_romans)
         {
@@ -288,6 +308,6 @@ internal sealed class NumberTemplate
                 text.Append(sign);
         }
 
-        return _isUnpadded ? text.ToString() : text.ToString().PadLeft(Width);
+        return text.ToString();
     }
 }

@@ -1,3 +1,4 @@
+using System.Globalization;
 using System.Numerics;
 using System.Text;
 using ShardForge.Sql.Syntax;
@@ -13,6 +14,7 @@ internal sealed class NumberTemplateReader(string text, NumberTemplate template)
     private readonly HashSet<string> _kinds = new(template.Pieces, StringComparer.Ordinal);
     private int _at;
     private int? _fractionDigits;       // null until the decimal point is read
+    private int? _romanDigits;
     private bool? _isNegative;
 
     private char Next => _at < text.Length ? text[_at] : '\0';
@@ -21,14 +23,14 @@ internal sealed class NumberTemplateReader(string text, NumberTemplate template)
 
     public SqlNumeric Read()
     {
-        if (template.Pieces.FirstOrDefault(static piece => piece is "RN" or "rn" or "EEEE") is { } refused)
-            throw SqlException.NotSupported($"\"{refused}\" for input");
+        if (Has("EEEE"))
+            throw SqlException.NotSupported("\"EEEE\" for input");
         foreach (string piece in template.Pieces.TakeWhile(_ => _at < text.Length))
             Read(piece);
         if (_digits.Length == 0)
             throw new SqlException(SqlState.InvalidText, $"invalid input syntax for type numeric: \"{text}\"");
         SqlNumeric value = NumericText.FromDigits(_digits.ToString(), _fractionDigits ?? 0, _isNegative == true);
-        if (BigInteger.Abs(value.Digits) >= SqlNumeric.PowerOfTen(template.WholePlaces + (_fractionDigits ?? 0)))
+        if (BigInteger.Abs(value.Digits) >= SqlNumeric.PowerOfTen((_romanDigits ?? template.WholePlaces) + (_fractionDigits ?? 0)))
             throw new SqlException(SqlState.NumberOutOfRange, "numeric field overflow");
         return template.Shift == 0 ? value
             : value * NumericSeries.Power(SqlNumeric.From(10), SqlNumeric.From(-template.Shift), isFormer: false, CancellationToken.None);
@@ -53,6 +55,9 @@ internal sealed class NumberTemplateReader(string text, NumberTemplate template)
                 SkipOther();
                 SkipOther();
                 break;
+            case "RN" or "rn":
+                ReadRoman();
+                break;
             case "L":
                 SkipOther();
                 break;
@@ -63,6 +68,19 @@ internal sealed class NumberTemplateReader(string text, NumberTemplate template)
                     _at += char.IsHighSurrogate(Next) ? 2 : 1;
                 break;
         }
+    }
+
+    private void ReadRoman()
+    {
+        while (Next is ' ' or (>= '\t' and <= '\r'))
+            _at++;
+        int start = _at;
+        while (_at - start < NumberTemplate.RomanWidth && "IVXLCDMivxlcdm".Contains(Next, StringComparison.Ordinal))
+            _at++;
+        string digits = NumberTemplate.ParseRoman(text[start.._at].ToUpperInvariant())?.ToString(CultureInfo.InvariantCulture)
+            ?? throw new SqlException(SqlState.InvalidText, "invalid Roman numeral");
+        _digits.Append(digits);
+        _romanDigits = digits.Length;
     }
 
     /// <summary>Reads one digit position. A space and a sign before the digit do not need positions of their own.</summary>

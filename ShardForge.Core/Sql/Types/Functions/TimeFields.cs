@@ -203,6 +203,7 @@ internal static class TimeFields
         "decade" => SqlNumeric.From(value.Months / 120),
         "century" => SqlNumeric.From(value.Months / 1200),
         "millennium" => SqlNumeric.From(value.Months / 12_000),
+        "week" => SqlNumeric.From(value.Days / 7),
         "day" => SqlNumeric.From(value.Days),
         "epoch" =>
             Seconds(

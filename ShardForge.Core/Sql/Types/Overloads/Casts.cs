@@ -261,16 +261,19 @@ internal static class Casts
     {
         yield return Cast(SqlTypes.Json, SqlTypes.Jsonb, Assignment, static value => SqlValue.From(JsonParser.Parse(value.Text)));
         yield return Cast(SqlTypes.Jsonb, SqlTypes.Json, Assignment, static value => SqlValue.From(value.Json.ToString()));
-        yield return Cast(SqlTypes.Jsonb, SqlTypes.Boolean, Explicit, static value => value.Json is JsonBoolean boolean
+        yield return FromJsonb(SqlTypes.Boolean, static json => json is JsonBoolean boolean
             ? SqlValue.From(boolean.Value)
-            : throw CannotCast(value.Json, SqlTypes.Boolean));
-        yield return Cast(SqlTypes.Jsonb, SqlTypes.Numeric, Explicit,
-            static value => SqlValue.From(NumberOf(value.Json, SqlTypes.Numeric)));
+            : throw CannotCast(json, SqlTypes.Boolean));
+        yield return FromJsonb(SqlTypes.Numeric, static json => SqlValue.From(NumberOf(json, SqlTypes.Numeric)));
         foreach (SqlType type in new[] { SqlTypes.Int2, SqlTypes.Int4, SqlTypes.Int8 })
-            yield return Cast(SqlTypes.Jsonb, type, Explicit, value => ToInteger(NumberOf(value.Json, type), type));
+            yield return FromJsonb(type, json => ToInteger(NumberOf(json, type), type));
         foreach (SqlType type in new[] { SqlTypes.Float4, SqlTypes.Float8 })
-            yield return Cast(SqlTypes.Jsonb, type, Explicit, value => SqlValue.From(ToFloat(NumberOf(value.Json, type), type)));
+            yield return FromJsonb(type, json => SqlValue.From(ToFloat(NumberOf(json, type), type)));
     }
+
+    // JSON's null becomes SQL's, as in PostgreSQL 18. Earlier versions raise an error.
+    private static SqlCast FromJsonb(SqlType target, Func<JsonValue, SqlValue> convert) =>
+        Cast(SqlTypes.Jsonb, target, Explicit, value => ReferenceEquals(value.Json, JsonValue.Null) ? SqlValue.Null : convert(value.Json));
 
     private static SqlNumeric NumberOf(JsonValue value, SqlType target) =>
         value is JsonNumber number ? number.Value : throw CannotCast(value, target);
