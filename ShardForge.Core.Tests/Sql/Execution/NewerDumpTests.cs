@@ -51,7 +51,8 @@ public sealed class NewerDumpTests
         "JSON_VALUE(j, '$' RETURNING integer)", "JSON_QUERY(j, '$' RETURNING jsonb WITHOUT WRAPPER KEEP QUOTES)", "JSON_EXISTS(j, '$')",
         "JSON_SERIALIZE(j RETURNING text)", "JSON_SCALAR(a)", "JSON('1'::text WITH UNIQUE KEYS)", "(now() AT LOCAL)", "SYSTEM_USER",
         "'infinity'::interval", "'$.string()'::jsonpath", "array_sort(ARRAY[a])", "random(1, a)", "min(ROW(a, a))", "(a)::bytea",
-        "jsonb_strip_nulls(j, true)")] string value) =>
+        "jsonb_strip_nulls(j, true)", "to_tsvector('estonian'::regconfig, 'a'::text)",
+        "regexp_like(string => 'a'::text, pattern => 'b'::text)")] string value) =>
         Assert.That(await _node.RunAsync($"CREATE VIEW v AS SELECT {value} AS x FROM t").StateAsync(), Is.EqualTo("0A000"));
 
     [Test]

@@ -26,6 +26,13 @@ internal static class NamedArguments
                 return call with { Arguments = arguments };
         }
 
+        // PostgreSQL 18 has named the arguments of these functions.
+        if (call.Name.Name.StartsWith("regexp_", StringComparison.Ordinal)
+            && FunctionCatalog.BuiltIn.GetFunctions(call.Name.Name).Count > 0)
+        {
+            throw SqlException.NotSupported($"A named argument of {call.Name.Name}", call.Position);
+        }
+
         throw new SqlException(SqlState.UndefinedFunction,
             $"function {call.Name}() does not exist with these names of arguments", call.Position);
     }

@@ -68,6 +68,8 @@ internal sealed class TextSearchCatalog
         };
         return Find<T>(schema, name, context) ?? throw (schema is not (null or PgCatalog) && context.Host?.HasSchema(schema) == false
             ? new SqlException(SqlState.UndefinedSchema, $"schema \"{schema}\" does not exist")
+            : schema is null or PgCatalog && name is "estonian" or "estonian_stem"      // PostgreSQL 18 has added it
+                ? SqlException.NotSupported("Text search in estonian")
             : new SqlException(SqlState.UndefinedObject, $"{WordFor<T>()} \"{text}\" does not exist"));
     }
 
