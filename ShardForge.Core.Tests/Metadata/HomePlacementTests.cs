@@ -91,7 +91,7 @@ public sealed class HomePlacementTests
         Assert.That(Settle(), Is.Zero, "an idle home is not taken apart");
 
         string leader = LeadersOf(home)[0];
-        (_homes, _cpu, _lowOnDisk) = ([(home, 1_000)], node => ofCpu && node == leader ? 0.75 : 0.1, ofCpu ? null : leader);
+        (_homes, _cpu, _lowOnDisk) = ([(home, 10_000)], node => ofCpu && node == leader ? 0.75 : 0.1, ofCpu ? null : leader);
         Settle();
         Assert.That(LeadersOf(home), Has.Length.GreaterThan(1));
         Assert.That(CountHosts(home), Is.GreaterThan(3));
@@ -112,7 +112,7 @@ public sealed class HomePlacementTests
             _state = _state with { Nodes = [.. _state.Nodes.Select(static (node, i) => node with { Labels = $"zone={i % 3}" })] };
         _homes = [.. Enumerable.Range(0, random.Next(1, 20))
             .Select(_ => (seed % 2 == 0 ? SlotRange.Part(random.Next(8), 8) : Cell(random.Next(256)), random.NextInt64(3_000)))];
-        _spreadRate = random.Next(2) * 10_000;
+        (_spreadRate, _cpu) = (random.Next(2) * 10_000, _ => seed % 4 < 2 ? 0.1 : 0.6);
         Settle();
         Assert.That(_state.Shards.Where(static shard => !shard.Slots.Contains(Slot.OfCatalog))
             .Select(static shard => shard.Group.Replicas.Count), Has.All.EqualTo(3));
@@ -164,7 +164,7 @@ public sealed class HomePlacementTests
     [TestCase(60, 0)]
     public void A_cluster_that_grows_shares_its_load_evenly_and_spares_the_oracle(int tenants, int spreadRate)
     {
-        _state = Form(3) with { Nodes = Form(9).Nodes };
+        (_state, _cpu) = (Form(3) with { Nodes = Form(9).Nodes }, static _ => 0.6);
         (_homes, _spreadRate) = ([.. Enumerable.Range(0, tenants).Select(static i => (Cell(60 + (3 * i)), 300L))], spreadRate);
         Settle();
         NodeCosts costs = Layout.Costs;
@@ -176,7 +176,7 @@ public sealed class HomePlacementTests
     [Test]
     public void Busy_neighbours_are_cut_apart_and_led_by_different_nodes()
     {
-        (_state, _homes) = (Form(6), [.. Enumerable.Range(100, 5).Select(static cell => (Cell(cell), 1_000L))]);
+        (_state, _homes, _cpu) = (Form(6), [.. Enumerable.Range(100, 5).Select(static cell => (Cell(cell), 1_000L))], static _ => 0.6);
         Settle();
         Assert.That(_homes.SelectMany(home => LeadersOf(home.Slots)).ToArray(), Has.Length.EqualTo(5).And.Unique);
     }
@@ -253,6 +253,79 @@ public sealed class HomePlacementTests
         }
     }
 
+    [Test]
+    public void R127_A_replica_is_copied_for_the_load_only_if_its_node_is_short_of_CPU([Values] bool isShort)
+    {
+        _state = Form(6);
+        Settle();
+        (_homes, _cpu) = (HomesOn("n2", rate: 1_000), _ => isShort ? 0.6 : 0.2);
+        Assert.That(Planner.PlanReplicas(), isShort ? Is.Not.Empty : Is.Empty);
+    }
+
+    [Test]
+    public void R127_A_load_that_alternates_between_two_sets_of_databases_comes_to_rest()
+    {
+        (_state, _cpu) = (Form(6), static _ => 0.6);
+        Settle();
+        (SlotRange Slots, long Rate)[] homes = [.. HomesOn("n2", rate: 2_000).Union(HomesOn("n5", rate: 2_000))];
+        SteadyLoad steady = new();
+        int lastMove = 0;
+        for (int round = 0; round < 1_200; round++)
+        {
+            _homes = [.. homes.Select((home, i) => home with { Rate = (2 * i / homes.Length) == (round / 40 % 2) ? home.Rate : 0 })];
+            ClusterLoad load = steady.Smooth(_state, Load);
+            lastMove = round % 10 == 0 && Settle(load) > 0 ? round : lastMove;
+        }
+
+        Assert.That(lastMove, Is.InRange(1, 800));
+    }
+
+    [Test]
+    public void R127_A_shard_that_has_moved_six_times_rests_for_five_minutes()
+    {
+        (SteadyLoad steady, ShardInfo shard) = (new(), _state.Shards[0]);
+        ClusterLoad load = steady.Smooth(_state, Load);
+        Assert.That((Rests(moves: 5), Rests(moves: 6)), Is.EqualTo((false, true)));
+
+        _state = _state with { Shards = [After(moves: 6), .. _state.Shards.Skip(1)] };
+        int rounds = 0;
+        for (; Rests(moves: 6) && rounds < 1_000; rounds++)
+            load = steady.Smooth(_state, Load);
+        Assert.That(rounds, Is.InRange(299, 301));
+        Assert.That(Rests(moves: 7));
+
+        ShardInfo After(ulong moves) => shard with { Group = shard.Group with { PlacementEpoch = 4 * moves } };
+
+        bool Rests(ulong moves) => new HomeLayout(_state, load).Rests(After(moves));
+    }
+
+    [TestCase(100, 0.1, false)]
+    [TestCase(100, 0.6, true)]
+    [TestCase(700, 0.1, true)]
+    public void R280_A_fourth_node_splits_nothing_until_it_has_lasted_or_the_load_needs_it(int rounds, double cpu, bool splits)
+    {
+        (_homes, _cpu) = ([(SlotRange.Part(1, 8), 1_000)], _ => cpu);
+        SteadyLoad steady = new();
+        ClusterLoad load = ClusterLoad.None;
+        for (int round = -700; round < rounds; round++)
+        {
+            _state = round == 0 ? _state with { Nodes = Form(4).Nodes } : _state;
+            load = steady.Smooth(_state, Load);
+        }
+
+        SplitPlanner planner = new(new HomeLayout(_state, load));
+        Assert.That((planner.Plan().Length > 0, planner.FindCrowded().Any()), Is.EqualTo((splits, splits)));
+    }
+
+    [Test]
+    public void R280_A_new_node_has_not_lasted_while_replicas_are_still_copied()
+    {
+        _state = _state with { Nodes = Form(4).Nodes };
+        _state = Apply(_state, new AddReplicaCommand(_state.Shards[0].Shard, _state.Shards[0].Group.PlacementEpoch, "n4"));
+        SteadyLoad steady = new();
+        Assert.That(Enumerable.Range(0, 700).Max(_ => steady.Smooth(_state, Load).LastingNodes), Is.Zero);
+    }
+
     [TestCase(4, 6)]
     [TestCase(100, 30)]
     public void R128_A_process_is_warm_once_it_compiles_little_or_after_half_a_minute(int compilesUntil, int warmAt)
@@ -270,6 +343,16 @@ public sealed class HomePlacementTests
 
     private static SlotRange Cell(int number) => SlotRange.Part(number, 256);
 
+    private static ClusterState Apply(ClusterState state, MetadataCommand step) =>
+        MetadataImage.OfFormation(state).Apply(step, out _).State;
+
+    /// <summary>Makes up one home in each shard of which a node has a replica.</summary>
+    private (SlotRange Slots, long Rate)[] HomesOn(string node, long rate) =>
+    [
+        .. _state.Shards.Where(shard => shard.Group.IsOn(node)).SelectMany(static shard => HomeCells.In(shard.Slots).Take(1))
+            .Select(cell => (cell, rate)),
+    ];
+
     private long RateOf(SlotRange shard) => (_spreadRate * shard.Count / Slot.Count)
         + _homes.Where(home => home.Slots.Overlaps(shard)).Sum(home => home.Rate * home.Slots.Intersect(shard).Count / home.Slots.Count);
 
@@ -281,16 +364,16 @@ public sealed class HomePlacementTests
         ShardsOf(home).SelectMany(static shard => shard.Group.Replicas).DistinctBy(static replica => replica.NodeId).Count();
 
     /// <returns>The number of rounds that changed something.</returns>
-    private int Settle()
+    private int Settle(ClusterLoad? load = null)
     {
         for (int round = 0; round < 500; round++)
         {
-            HomeLayout layout = Layout;
+            HomeLayout layout = new(_state, load ?? Load);
             LoadPlanner planner = new(layout, static (_, _) => true);
             Func<IReadOnlyList<MetadataCommand>>[] planners =
             [
                 new SplitPlanner(layout).Plan,
-                () => PlacementPlanner.Plan(_state, static _ => true, PlacementLoop.ChangesMax, homes: layout),
+                () => PlacementPlanner.Plan(_state, static _ => true, PlacementLoop.ChangesMaxOf(_state), homes: layout),
                 planner.PlanLeaders, planner.PlanReplicas, planner.PlanReleases,
             ];
             if (planners.Select(static plan => plan()).FirstOrDefault(static steps => steps.Count > 0) is not { } next)
@@ -303,7 +386,5 @@ public sealed class HomePlacementTests
         }
 
         throw new AssertionException("The planners do not come to rest.");
-
-        static ClusterState Apply(ClusterState state, MetadataCommand step) => MetadataImage.OfFormation(state).Apply(step, out _).State;
     }
 }

@@ -1,3 +1,4 @@
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Sql.Rows;
 using ShardForge.Transactions.Staging;
 
@@ -61,6 +62,9 @@ internal sealed class Run(World world, Dice dice)
         RarePaths.Reset();
         SuiteSockets.Reset();
         Invariants.Begin();
+
+        // The faults should meet the splits for new nodes, and no run lasts ten minutes.
+        SteadyLoad.RoundsToLast = options is { IsTest: false, Benchmark: null } ? 0 : SteadyLoad.DefaultRoundsToLast;
         using IDisposable bug = KnownBugs.PutBack(options.Bug);
         Dice dice = new((ulong)options.Seed);
         Cpu.Prices = options.Benchmark?.Prices;

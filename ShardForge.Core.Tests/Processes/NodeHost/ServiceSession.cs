@@ -3,6 +3,7 @@ using System.Net;
 using System.Runtime.InteropServices;
 using System.Security.Cryptography;
 using Microsoft.Extensions.Logging;
+using ShardForge.Metadata.Rebalancing;
 
 namespace ShardForge.Tests.Processes;
 
@@ -31,6 +32,9 @@ internal static class ServiceSession
             stop.Cancel();
         });
         using ErrorStreamLog log = new();
+
+        // The load of a test strains no node, so splits would wait for ten minutes.
+        SteadyLoad.RoundsToLast = 5;
         ShardForgeConfig config = new()
         {
             NodeId = args[2],

@@ -33,6 +33,7 @@ internal static class Hotspots
         return load with
         {
             Unsettled = [],
+            UsualRates = ClusterLoad.None.UsualRates,
             IsPlaced = _ => seed % 2 == 0,
             Nodes = load.Nodes.ToDictionary(static node => node.Key, node => node.Value with
             {

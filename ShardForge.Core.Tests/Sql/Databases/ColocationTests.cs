@@ -139,6 +139,7 @@ public sealed class ColocationTests
     [Test]
     public async Task R272_The_default_database_of_an_upgraded_cluster_leaves_the_shard_of_the_catalog()
     {
+        ShardForge.Metadata.Rebalancing.SteadyLoad.RoundsToLast = 5;
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
         {
             Nodes = 4,

@@ -15,6 +15,15 @@ internal sealed record ClusterLoad(IReadOnlyList<SlotRange> Homes, IReadOnlyDict
 
     /// <summary>The shards that were split so recently that their rates say nothing yet.</summary>
     public IReadOnlyCollection<ShardId> Unsettled { get; init; } = [];
+
+    /// <summary>The rate of each shard over the last minutes. One that is missing counts with its present rate.</summary>
+    public IReadOnlyDictionary<ShardId, double> UsualRates { get; init; } = new Dictionary<ShardId, double>();
+
+    /// <summary>The placement epoch below which each shard may move for its load. One that is missing has no limit.</summary>
+    public IReadOnlyDictionary<ShardId, ulong> EpochLimits { get; init; } = new Dictionary<ShardId, ulong>();
+
+    /// <summary>The number of nodes that the cluster has had for so long that none of them is likely to be a mere replacement.</summary>
+    public int LastingNodes { get; init; } = int.MaxValue;
 }
 
 /// <summary>The load of one node. It is part of the health report, so fields may be added.</summary>

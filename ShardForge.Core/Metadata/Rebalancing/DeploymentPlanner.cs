@@ -51,7 +51,7 @@ internal static class DeploymentPlanner
         return
         [
             .. stops.Plan(),
-            .. PlacementPlanner.Plan(emptying, stops.Stays, PlacementLoop.ChangesMax, overdue, homes)
+            .. PlacementPlanner.Plan(emptying, stops.Stays, PlacementLoop.ChangesMaxOf(state), overdue, homes)
                 .Where(step => step is not RemoveNodeCommand removal || !unlisted.Contains(removal.NodeId)),
             .. state.Nodes.Where(node => node.IsActive && IsGoneFor(node, PatienceWith(node)) && !state.HasReplicasOn(node.NodeId))
                 .Select(static node => new ForgetNodeCommand(node.NodeId, node.InstanceId, node.OpenCounter)),

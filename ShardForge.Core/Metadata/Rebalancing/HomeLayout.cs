@@ -54,10 +54,7 @@ internal sealed class HomeLayout
         foreach (Home home in All.Where(static home => !home.IsReleased))
             Array.ForEach(home.Shards, shard => _byShard.Add(shard.Shard, home));
 
-        PlacementRules rules = PlacementRules.Of(state);
-        HashSet<string> unlisted = NodeListing.FindUnlisted(state, Load.Nodes.ContainsKey);
-        Hosts = [.. state.Nodes.Where(node => node is { IsActive: true, Stop: null } && Load.Nodes.ContainsKey(node.NodeId)
-            && state.MayHoldReplicas(node) && rules.Allows(node.Labels) && !unlisted.Contains(node.NodeId))];
+        Hosts = FindHosts(state, Load);
         FollowsLoad = Hosts.Count > FewNodes && state.FeatureLevel >= FeatureLevels.PlacementByLoad;
         Units = [.. All.Where(static home => !home.IsReleased)
             .Concat(state.Shards.Where(shard => FollowsLoad && !_byShard.ContainsKey(shard.Shard))
@@ -65,10 +62,13 @@ internal sealed class HomeLayout
             .OrderByDescending(static unit => unit.Rate)];
 
         // The catalog's shard is busy with the work of all homes, so it is not a rival of theirs.
-        long[] rates = [.. Units.Where(static unit => unit.IsBusy && unit.Slots != HomeCells.OfCatalog).Select(static unit => unit.Rate)];
-        double share = FollowsLoad && Hosts.Count >= NodesToSpareOracle && rates.Length > 0 ? (double)rates[0] / rates.Sum() : 1;
+        double[] rates = [.. Units.Where(static unit => unit.Slots != HomeCells.OfCatalog).Select(unit => WorkOf(unit).Higher)
+            .Where(static rate => rate >= Home.BusyRate)];
+        double share = FollowsLoad && Hosts.Count >= NodesToSpareOracle && rates.Length > 0 ? rates.Max() / rates.Sum() : 1;
         (SparedNode, MayOracleFollow) = (share < SpareBelowShare ? Load.Oracle : null, share >= FollowFromShare);
         Costs = new NodeCosts(this);
+        int nodes = Hosts.Any(node => Costs.IsStrained(node.NodeId)) ? Hosts.Count : Math.Min(Hosts.Count, Load.LastingNodes);
+        NodesToSplitFor = FollowsLoad && nodes > FewNodes ? nodes : 0;
     }
 
     public ClusterState State { get; }
@@ -86,6 +86,9 @@ internal sealed class HomeLayout
     /// <summary>Whether shards are split for the nodes, and replicas are moved for the load.</summary>
     public bool FollowsLoad { get; }
 
+    /// <summary>The nodes that count for what cannot be undone: those that have lasted, or all if one is strained. It may be 0.</summary>
+    public int NodesToSplitFor { get; }
+
     /// <summary>The oracle's node if it is to lead no busy shard, or else null.</summary>
     public string? SparedNode { get; }
 
@@ -95,13 +98,31 @@ internal sealed class HomeLayout
 
     public static string PreferredNodeOf(ShardInfo shard) => shard.Group.NodeOf(shard.PreferredLeader)!;
 
+    public static NodeInfo[] FindHosts(ClusterState state, ClusterLoad load)
+    {
+        PlacementRules rules = PlacementRules.Of(state);
+        HashSet<string> unlisted = NodeListing.FindUnlisted(state, load.Nodes.ContainsKey);
+        return [.. state.Nodes.Where(node => node is { IsActive: true, Stop: null } && load.Nodes.ContainsKey(node.NodeId)
+            && state.MayHoldReplicas(node) && rules.Allows(node.Labels) && !unlisted.Contains(node.NodeId))];
+    }
+
     /// <summary>Whether shards are known to be so small that copying them costs little.</summary>
     public static bool IsSmall(Home home) => home.Bytes <= SmallBytesMax;
 
     public long RateOf(ShardId shard) => _work.GetValueOrDefault(shard.Value)?.Rate ?? 0;
 
+    public WorkRate WorkOf(ShardId shard) => new(RateOf(shard), Load.UsualRates.GetValueOrDefault(shard, RateOf(shard)));
+
+    public WorkRate WorkOf(Home home) => home.Shards.Aggregate(default(WorkRate), (sum, shard) => sum.Plus(WorkOf(shard.Shard)));
+
+    /// <summary>Whether a shard belongs to a home that is not released.</summary>
+    public bool IsOfHome(ShardId shard) => _byShard.ContainsKey(shard);
+
     /// <summary>Whether the load decides where a shard's replicas go, and not their numbers on the nodes alone.</summary>
-    public bool IsPlacedByLoad(ShardId shard) => FollowsLoad && RateOf(shard) >= Home.BusyRate;
+    public bool IsPlacedByLoad(ShardId shard) => FollowsLoad && WorkOf(shard).Higher >= Home.BusyRate;
+
+    /// <summary>Whether a shard has moved so often lately that its load is no reason for another copy.</summary>
+    public bool Rests(ShardInfo shard) => shard.Group.PlacementEpoch >= Load.EpochLimits.GetValueOrDefault(shard.Shard, ulong.MaxValue);
 
     /// <summary>Whether a shard of a released home should have no replica on a node, because that is short of disk space.</summary>
     public bool Avoids(ShardInfo shard, string nodeId) => shard.IsReleased && Load.Nodes.GetValueOrDefault(nodeId) is { IsDiskLow: true };
@@ -111,7 +132,7 @@ internal sealed class HomeLayout
 
     /// <summary>Whether a shard's leader must not be moved to even out the nodes' numbers of leaders.</summary>
     public bool HoldsLeader(ShardId shard) =>
-        HoldsReplicas(shard) || IsPlacedByLoad(shard) || _byShard.GetValueOrDefault(shard) is { IsBusy: true };
+        HoldsReplicas(shard) || ((FollowsLoad || IsOfHome(shard)) && WorkOf(shard).Higher >= Home.BusyRate);
 
     /// <summary>Returns the group whose nodes a shard should share, which is that of its home's first shard, or null.</summary>
     public GroupInfo? AnchorOf(ShardId shard) =>

@@ -22,7 +22,7 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
     /// <summary>The oracle moves only to a node that leads this share of all homes' load, and twice as much as its present node.</summary>
     private const double OracleShareMin = 0.4;
 
-    private const double FullCpu = 0.7, BusyCpu = 0.5;
+    private const double FullCpu = 0.7;
     private const int LeadersPerRound = 8;
 
     private readonly LeaderRanks _ranks = LeaderRanks.Of(layout.State);
@@ -50,8 +50,9 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
         List<PreferLeaderCommand> moves = [];
         foreach (Home unit in Movable.TakeWhile(_ => moves.Count < LeadersPerRound))
         {
-            (string from, double work) = (unit.Leader!, unit.Rate * (1 - NodeCosts.FollowerShare));
-            if (CandidatesFor(unit).MinBy(node => costs[node]) is { } to && (from == layout.SparedNode || costs.Gains(from, to, work)))
+            (string from, WorkRate work) = (unit.Leader!, layout.WorkOf(unit).Times(1 - NodeCosts.FollowerShare));
+            if (CandidatesFor(unit).Where(node => from == layout.SparedNode || costs.Gains(from, node, work))
+                .MinBy(node => costs[node]) is { } to)
             {
                 moves.AddRange(Move(unit, to));
                 costs.Move(from, to, work);
@@ -61,7 +62,7 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
         return [.. moves];
     }
 
-    /// <summary>Returns the new replicas that let a busy node give up a leader or a follower, for when no leader can move.</summary>
+    /// <summary>Returns the new replicas that let a strained node give up a leader or a follower, for when no leader can move.</summary>
     /// <remarks><see cref="PlacementPlanner"/> then removes the surplus replica, and <see cref="PlanLeaders"/> does the rest.</remarks>
     public AddReplicaCommand[] PlanReplicas()
     {
@@ -76,19 +77,21 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
             .Where(node => Array.Exists(moving, shard => layout.IsPlacedByLoad(shard.Shard) && shard.Group.IsOn(node)))];
         HashSet<Home> movable = [.. Movable];
         Home[] units = [.. layout.Units.Where(unit => unit is { IsBusy: true, Shards: [var shard] } && IsSettled(unit)
-            && !IsMoving(shard) && shard.Group.Replicas.All(replica => Reports.ContainsKey(replica.NodeId)))];
+            && !IsMoving(shard) && !layout.Rests(shard) && shard.Group.Replicas.All(replica => Reports.ContainsKey(replica.NodeId)))];
         List<AddReplicaCommand> adds = [];
-        foreach (string from in layout.Hosts.Select(static node => node.NodeId).Where(layout.Costs.IsHot)
-            .OrderByDescending(node => layout.Costs[node]).TakeWhile(_ => moving.Length + adds.Count < PlacementLoop.ChangesMax))
+        int changesMax = PlacementLoop.ChangesMaxOf(State);
+
+        // No copy is worth it for a node that has time to spare.
+        foreach (string from in layout.Hosts.Select(static node => node.NodeId).Where(layout.Costs.IsHot).Where(layout.Costs.IsStrained)
+            .OrderByDescending(node => layout.Costs[node]).TakeWhile(_ => moving.Length + adds.Count < changesMax))
         {
-            // A copy of gigabytes is not worth it for a node that has time to spare.
             foreach (Home unit in units.Where(unit => !engaged.Contains(from) && unit.Shards[0].Group.IsOn(from)
-                    && (unit.Leader != from || movable.Contains(unit)) && (HomeLayout.IsSmall(unit) || Reports[from].CpuUsage >= BusyCpu))
-                .OrderBy(unit => unit.Leader != from))
+                && (unit.Leader != from || movable.Contains(unit))).OrderBy(unit => unit.Leader != from))
             {
                 ShardInfo shard = unit.Shards[0];
-                if (TargetsFor(shard, from).Where(node => !engaged.Contains(node)).MinBy(node => layout.Costs[node]) is { } to
-                    && layout.Costs.Gains(from, to, unit.Leader == from ? unit.Rate : unit.Rate * NodeCosts.FollowerShare))
+                WorkRate work = layout.WorkOf(unit).Times(unit.Leader == from ? 1 : NodeCosts.FollowerShare);
+                if (TargetsFor(shard, from).Where(node => !engaged.Contains(node) && layout.Costs.Gains(from, node, work))
+                    .MinBy(node => layout.Costs[node]) is { } to)
                 {
                     adds.Add(new AddReplicaCommand(shard.Shard, shard.Group.PlacementEpoch, to));
                     engaged.UnionWith(shard.Group.Replicas.Select(static replica => replica.NodeId).Append(to));
@@ -125,8 +128,12 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
         // An only home has no rival, so it need not be busy. Rates below the busy one all count alike.
         HashSet<int> shards = [.. layout.All.Where(home => home.IsBusy || layout.All.Count == 1).SelectMany(static home => home.Shards)
             .Select(static shard => shard.Shard.Value)];
-        return layout.MayOracleFollow && Reports.Keys.MaxBy(RateOf) is { } busiest && RateOf(busiest) > 2 * RateOf(present)
-            && RateOf(busiest) >= OracleShareMin * Reports.Keys.Sum(RateOf)
+
+        // It does not leave a node between two bursts of that node's homes.
+        double lately = Reports.GetValueOrDefault(present)?.Shards.Select(static shard => new ShardId(shard.Shard))
+            .Where(layout.IsOfHome).Select(shard => layout.WorkOf(shard).Usual).Where(static rate => rate >= Home.BusyRate).Sum() ?? 0;
+        return layout.MayOracleFollow && Reports.Keys.MaxBy(RateOf) is { } busiest
+            && RateOf(busiest) > 2 * Math.Max(RateOf(present), lately) && RateOf(busiest) >= OracleShareMin * Reports.Keys.Sum(RateOf)
             && CanTake(busiest, ShardId.Metadata, State.MetadataGroup, present) ? busiest : null;
 
         long RateOf(string node) => Reports.GetValueOrDefault(node)?.Shards.Where(shard => shards.Contains(shard.Shard))

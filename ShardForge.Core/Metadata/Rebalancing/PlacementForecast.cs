@@ -37,7 +37,7 @@ internal static class PlacementForecast
     public static ClusterState Settle(ClusterState state, Func<string, bool> isReachable, CancellationToken cancellationToken)
     {
         // A large cluster takes more steps in a round than the real planner, which may choose other nodes among equally good ones.
-        int changesMax = Math.Max(PlacementLoop.ChangesMax, state.Shards.Count / 16);
+        int changesMax = Math.Max(PlacementLoop.ChangesMaxOf(state), state.Shards.Count / 16);
         state = state with { Shards = [.. state.Shards.Select(static shard => shard with { Split = null })] };
         for (int round = 0; round < RoundsMax; round++)
         {

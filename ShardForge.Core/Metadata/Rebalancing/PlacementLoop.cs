@@ -25,8 +25,7 @@ namespace ShardForge.Metadata.Rebalancing;
 internal sealed class PlacementLoop(
     MetadataOptions options, KnownClusterState known, MetadataClient client, Func<ClusterLoad?>? load, CancellationToken stop)
 {
-    /// <summary>The most steps in progress in the whole cluster, because moves compete with clients for disk and network.</summary>
-    public const int ChangesMax = 4;
+    private const int ChangesOfFewNodes = 4, NodesPerChange = 3;
 
     /// <summary>How long the target node of a new replica may be unreachable before the step is cancelled.</summary>
     private static readonly TimeSpan s_addPatience = TimeSpan.FromSeconds(15);
@@ -41,6 +40,9 @@ internal sealed class PlacementLoop(
     private readonly Dictionary<string, long> _deadSince = new(StringComparer.Ordinal);
     private string _lastWaits = "";
     private long _waitsLookedAt = Stopwatch.GetTimestamp();
+
+    /// <summary>The most steps in progress in the whole cluster, because moves compete with clients for disk and network.</summary>
+    public static int ChangesMaxOf(ClusterState state) => Math.Max(ChangesOfFewNodes, state.MemberCount / NodesPerChange);
 
     public async Task RunAsync()
     {

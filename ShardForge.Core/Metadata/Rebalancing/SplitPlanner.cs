@@ -44,22 +44,22 @@ internal sealed class SplitPlanner(HomeLayout layout)
 
     public SplitShardCommand[] Plan()
     {
-        if (!layout.FollowsLoad)
+        if (layout.NodesToSplitFor == 0)
             return [];
         int splitting = State.Shards.Count(static shard => shard.Split is not null), count = State.Shards.Count + splitting;
         (ShardInfo Shard, int At)[] halves = [.. Cuts(State.Shards, Halve).OrderByDescending(static cut => cut.Shard.Slots.Count)];
         ShardInfo ofCatalog = State.ShardOf(Slot.OfCatalog);
         IEnumerable<(ShardInfo Shard, int At)> cuts = Cuts([ofCatalog], FreeCatalog)
-            .Concat(Cuts(FindHeavy(FairRate / ShardsPerNode), Divide).Take((ShardsPerNodeMax * layout.Hosts.Count) - count))
+            .Concat(Cuts(FindHeavy(FairRate / ShardsPerNode), Divide).Take((ShardsPerNodeMax * layout.NodesToSplitFor) - count))
             .Concat(halves.Where(cut => cut.Shard.Split is null && 2 * cut.Shard.Slots.Count > halves[0].Shard.Slots.Count)
-                .Take((ShardsPerNode * layout.Hosts.Count) - count));
+                .Take((ShardsPerNode * layout.NodesToSplitFor) - count));
         return [.. cuts.DistinctBy(static cut => cut.Shard.Shard).Where(static cut => cut.Shard is { Split: null, Group.Change: null })
-            .Take(PlacementLoop.ChangesMax - splitting)
+            .Take(PlacementLoop.ChangesMaxOf(State) - splitting)
             .Select(static cut => new SplitShardCommand(cut.Shard.Shard, cut.Shard.Epoch, new Slot((ushort)cut.At)))];
     }
 
     /// <summary>Finds the homes that are in the way of a split: one over the catalog, and shared ones that overload a node.</summary>
-    public IEnumerable<SlotRange> FindCrowded() => !layout.FollowsLoad ? [] :
+    public IEnumerable<SlotRange> FindCrowded() => layout.NodesToSplitFor == 0 ? [] :
         FindHeavy(FairRate).Where(shard => Divide(shard) is null && layout.Load.Homes.Count(shard.Slots.Overlaps) > 1)
             .SelectMany(shard => layout.Load.Homes.Where(shard.Slots.Overlaps))
             .Concat(layout.Load.Homes.Where(static home => home.Contains(Slot.OfCatalog))).Distinct();
