@@ -74,6 +74,8 @@ internal static class Report
         Step($"The phase \"{ended}\" ends.");
         Figure("phases",
             $"{s_figures.GetValueOrDefault("phases")} {ended} {(now - s_phase.Now).TotalSeconds:0}/{(cpu - s_phase.Cpu).TotalSeconds:0}");
+        if (s_options is { Benchmark: not null, KeepsTrace: true })
+            Console.Error.WriteLine(s_figures["phases"]);
         s_phase = (now, cpu);
     }
 

@@ -21,6 +21,9 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
     private Process? _process;
     private RunResult? _last;
 
+    /// <summary>Whether the runs have dozens of nodes, which need a larger heap, and are faster with fewer collections.</summary>
+    public bool IsLarge { get; init; }
+
     /// <summary>Whether a result is the last one of the present process, and not one that has ended a process or was resumed.</summary>
     public bool HasJustRun(RunResult result) => _process is not null && ReferenceEquals(result, _last);
 
@@ -62,8 +65,8 @@ internal sealed class Worker(bool variesRuntime = false) : IDisposable
         start.Environment.Clear();
         start.Environment["TMPDIR"] = (_temporary = Directory.CreateTempSubdirectory("sf-")).FullName;
         start.Environment["DOTNET_PROCESSOR_COUNT"] = "1";
-        start.Environment["DOTNET_GCHeapHardLimit"] = "0x100000000";
-        start.Environment["DOTNET_GCgen0size"] = variesRuntime ? "0x1000000" : "0x6000000";
+        start.Environment["DOTNET_GCHeapHardLimit"] = IsLarge ? "0x280000000" : "0x100000000";
+        start.Environment["DOTNET_GCgen0size"] = variesRuntime ? "0x1000000" : IsLarge ? "0x20000000" : "0x6000000";
         start.Environment["DOTNET_TC_CallCountThreshold"] = variesRuntime ? "0x4000" : "0x800";
         start.Environment["DOTNET_TC_CallCountingDelayMs"] = "0";
         start.Environment["DOTNET_EnableDiagnostics"] = "0";

@@ -24,6 +24,9 @@ internal sealed record Benchmark
 {
     public required Way Way { get; init; }
 
+    /// <summary>The ways that are measured afterwards on the same cluster, because they would place its shards alike.</summary>
+    public Way[] Then { get; init; } = [];
+
     public required int Nodes { get; init; }
 
     /// <summary>The shards of the new cluster, or null for the default.</summary>
@@ -33,7 +36,10 @@ internal sealed record Benchmark
     public int Settle { get; init; }
 
     /// <summary>The seconds after which the run goes on although shards still move.</summary>
-    public int SettleMax { get; init; } = 120;
+    public int SettleMax { get; init; } = 300;
+
+    /// <summary>The orders that are measured, for each node. Four times as many calls on keys are.</summary>
+    public int Orders { get; init; } = 96;
 
     /// <summary>The databases for each node of <see cref="Way.Tenants"/>.</summary>
     public int Databases { get; init; } = 6;
@@ -59,5 +65,8 @@ internal sealed record Benchmark
 
     public bool RunsAtLeader => Way is Way.Tenants or Way.Placed;
 
-    public override string ToString() => $"{Way} on {Nodes} nodes";
+    /// <summary>Whether the way puts the same load on all slots.</summary>
+    public static bool IsSpread(Way way) => way is Way.Placed or Way.Unchanged or Way.Keys;
+
+    public override string ToString() => $"{string.Join(", ", Then.Prepend(Way))} on {Nodes} nodes";
 }

@@ -38,9 +38,9 @@ internal static class Calibration
         {
             RunResult result = worker.Run(new() { Seed = seed, Benchmark = benchmark });
             double model = result.Problem is { } problem ? throw new InvalidOperationException(problem)
-                : result.Number(ScalingReport.Total);
+                : result.Number(ScalingReport.Of(benchmark.Way, ScalingReport.Total));
             Console.WriteLine($"| {benchmark.Way} | {benchmark.Clients} | {user + kernel:0} ({kernel:0}) | {model:0} "
-                + $"| {(model / (user + kernel)) - 1:+0 %;-0 %} | {result.Figures[ScalingReport.Efforts]} |");
+                + $"| {(model / (user + kernel)) - 1:+0 %;-0 %} | {result.Figures[ScalingReport.Of(benchmark.Way, ScalingReport.Efforts)]} |");
         }
 
         return 0;

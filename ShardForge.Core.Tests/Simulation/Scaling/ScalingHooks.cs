@@ -1,19 +1,20 @@
 using System.Buffers;
 using ShardForge.Common;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Network;
+using ShardForge.Node.Monitoring;
 using ShardForge.Replication.Apply;
 using ShardForge.Replication.Protocol;
-using ShardForge.Storage;
 
 namespace ShardForge.Tests.Simulation;
 
 /// <summary>The hooks that apply only in a benchmark. To measure the bound of a change before you build it, add an unsafe one.</summary>
 internal static class ScalingHooks
 {
-    /// <summary>Lifts the rates of the short bursts of <see cref="ScalingRun"/> above those at which a shard is idle.</summary>
-    private const int BurstWeight = 4;
-
     private static readonly TimeSpan s_fsync = TimeSpan.FromMicroseconds(500);
+
+    /// <summary>The rates that the leaders report, by shard; see <see cref="ScalingRun"/>.</summary>
+    public static Dictionary<int, long> Rates { get; } = [];
 
     [Hook(typeof(InMemoryFile), nameof(InMemoryFile.Flush))]
     public static void SpendFsync(object file)
@@ -46,11 +47,9 @@ internal static class ScalingHooks
         return call;
     }
 
-    [Hook(typeof(StorageStatistics), "get_" + nameof(StorageStatistics.Reads), Kind = HookKind.Wraps)]
-    public static long WeighReads(StorageStatistics engine) => BurstWeight * HookAttribute.Original(engine).Reads;
-
-    [Hook(typeof(StorageStatistics), "get_" + nameof(StorageStatistics.Writes), Kind = HookKind.Wraps)]
-    public static long WeighWrites(StorageStatistics engine) => BurstWeight * HookAttribute.Original(engine).Writes;
+    [Hook(typeof(LoadSampler), "get_" + nameof(LoadSampler.Shards), Kind = HookKind.Wraps)]
+    public static IReadOnlyList<ShardWork> ReportRates(LoadSampler sampler) =>
+        [.. HookAttribute.Original(sampler).Shards.Select(static shard => shard with { Rate = Rates.GetValueOrDefault(shard.Shard) })];
 
     // Only builds with invariants have this check.
     [Hook(typeof(ApplyLoop), "CheckAboveClosed")]

@@ -15,6 +15,9 @@ internal sealed class ScalingReport(Benchmark benchmark, string[] nodes, int sha
 
     private readonly StringBuilder _text = new();
 
+    /// <summary>Returns the name of a figure of one of a run's ways.</summary>
+    public static string Of(Way way, string figure) => $"{way} {figure}";
+
     /// <param name="loaded">What each node has done for the transactions.</param>
     /// <param name="transactions">Their number.</param>
     /// <param name="time">The time that they took.</param>
@@ -25,7 +28,7 @@ internal sealed class ScalingReport(Benchmark benchmark, string[] nodes, int sha
         using Outside outside = new();
         int[] ranks = Rank(loaded);
         (double busiest, double total) = (Work(loaded[ranks[0]]), loaded.Sum(Work));
-        _text.Append($"{shards} shards. A transaction takes {busiest:0.0} µs on the busiest node, and {total:0} µs on all. ")
+        _text.Append($"{benchmark.Way}, {shards} shards. A transaction takes {busiest:0.0} µs on the busiest node, and {total:0} µs on all. ")
             .Append($"The busiest is {loaded[ranks[0]].Nanoseconds / time.TotalNanoseconds:0 %} busy, ")
             .Append($"at {transactions / time.TotalSeconds:0} a second.\t")
             .Append($"  µs by node: {string.Join(' ', ranks.Select(each => $"{Work(loaded[each]):0.#}"))}\t")
@@ -38,11 +41,11 @@ internal sealed class ScalingReport(Benchmark benchmark, string[] nodes, int sha
         ranks = Rank(idle);
         Describe("busiest", ranks[0], idle, idleSeconds);
         Describe("median", ranks[ranks.Length / 2], idle, idleSeconds);
-        Report.Figure(Busiest, $"{busiest}");
-        Report.Figure(Total, $"{total}");
-        Report.Figure(Efforts, string.Join(", ", Enum.GetValues<Effort>()
+        Report.Figure(Of(benchmark.Way, Busiest), $"{busiest}");
+        Report.Figure(Of(benchmark.Way, Total), $"{total}");
+        Report.Figure(Of(benchmark.Way, Efforts), string.Join(", ", Enum.GetValues<Effort>()
             .Select(each => $"{each} {loaded.Sum(node => node.Efforts[(int)each]) / (double)transactions:0.##}")));
-        Report.Figure(Text, _text.ToString());
+        Report.Figure(Of(benchmark.Way, Text), _text.ToString());
 
         double Work(Usage usage) => usage.Nanoseconds / 1e3 / transactions;
     }

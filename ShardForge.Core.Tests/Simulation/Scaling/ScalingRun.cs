@@ -1,5 +1,7 @@
 using ShardForge.Common;
+using ShardForge.Consensus;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Rebalancing;
 using ShardForge.Node;
 
 namespace ShardForge.Tests.Simulation;
@@ -11,23 +13,22 @@ namespace ShardForge.Tests.Simulation;
 /// </remarks>
 internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 {
-    private const int QuietSeconds = 10, IdleSeconds = 3;
+    private const int QuietSeconds = 2, IdleSeconds = 2;
 
     // These are for each node. A benchmark of keys has four times the transactions.
-    private const int CustomersPerNode = 48, WarmUpOrders = 48, MeasuredOrders = 96;
+    private const int CustomersPerNode = 48, WarmUpOrders = 48;
 
-    // A node samples its load every five seconds, and in that time each customer orders once.
-    private const int BurstsPerSample = 5;
+    // A node samples its load every five seconds. One that is saturated has about so many reads and writes in a second.
+    private const int SecondsPerSample = 5, RateOfCustomer = 20_000 / CustomersPerNode;
 
-    private const double SaturatedCpu = 0.95;
+    private const double SaturatedCpu = 0.95, Noise = 0.05;
 
     private readonly SimulatedNetwork _network = new(dice.Split()) { IsSteady = true };
-    private readonly Customer[] _customers = Shop.ChooseCustomers(benchmark, CustomersPerNode);
     private readonly Member[] _leaderOfSlot = new Member[Slot.Count];
     private readonly Queue<Member> _anyNode = new();
     private Member[] _nodes = [];
+    private Customer[] _customers = [];
     private Dictionary<string, SlotRange> _homes = [];
-    private int _turn;
 
     private int Scale => benchmark.Nodes * benchmark.CallsOfNode / benchmark.Clients;
 
@@ -35,6 +36,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 
     public static void Execute(RunOptions options, Benchmark benchmark, Dice dice)
     {
+        ScalingHooks.Rates.Clear();
         Report.Begin(options, benchmark.ToString());
         Scheduler.Run(dice.Split(), () => Report.Watch(new ScalingRun(benchmark, dice.Split()).DirectAsync()));
     }
@@ -62,34 +64,61 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
     {
         _nodes = await Task.WhenAll(Enumerable.Range(0, benchmark.Nodes).Select(OpenAsync));
         Report.Phase("start");
-        await SettleAsync(benchmark.Shards is null ? QuietSeconds : 2, static () => Task.CompletedTask);
+        await SettleAsync(QuietSeconds, static _ => { });
         Report.Phase("first placement");
-        foreach (IGrouping<string, Customer> database in Shop.DatabasesOf(benchmark, _customers))
-            await RunAsync(_nodes[0], shop => shop.CreateAsync(database));
-        _homes = await CallAsync(_nodes[0].Process, () => Shop.FindHomesAsync(_nodes[0].Db));
-        Report.Phase("databases");
-
+        await CreateAsync();
+        await SettleAsync(benchmark.Settle, PretendLoad);
+        Report.Phase("placement under load");
         Usage[] before = Read();
         await Task.Delay(TimeSpan.FromSeconds(IdleSeconds));
         Usage[] idle = ReadSince(before);
         Report.Phase("idle");
-        await SettleAsync(benchmark.Settle, () => BurstAsync(idle));
-        Report.Phase("placement under load");
+        await MeasureAsync(idle);
+        foreach (Way way in benchmark.Then)
+        {
+            benchmark = benchmark with { Way = way, Database = $"shop{(int)way}" };
+            _nodes = Array.ConvertAll(_nodes, node => node with { Shop = new(node.Db, benchmark) });
+            await CreateAsync();
+            await MeasureAsync(idle);
+        }
 
+        Scheduler.End();
+    }
+
+    private async Task CreateAsync()
+    {
+        _customers = Shop.ChooseCustomers(benchmark, CustomersPerNode);
+        foreach (IGrouping<string, Customer> database in Shop.DatabasesOf(benchmark, _customers))
+            await RunAsync(_nodes[0], shop => shop.CreateAsync(database));
+        _homes = await CallAsync(_nodes[0].Process, () => Shop.FindHomesAsync(_nodes[0].Db));
+        Report.Phase("databases");
+    }
+
+    private async Task MeasureAsync(Usage[] idle)
+    {
         // Periodic work falls into the short measurement by chance, as often as it would in a long one.
         await Task.Delay(dice.Milliseconds(0, 1_000));
-        (int warm, int measured, TimeSpan begun) = (WarmUpOrders * Scale, MeasuredOrders * Scale, default(TimeSpan));
-        await LoadAsync(int.MaxValue, done =>
+        FindLeaders();
+        (int warm, int measured, int done, int turns) = (WarmUpOrders * Scale, benchmark.Orders * Scale, 0, 0);
+        (Usage[] before, TimeSpan begun) = (Read(), Scheduler.Now);
+        await Task.WhenAll(Enumerable.Range(0, benchmark.Nodes * benchmark.CallsOfNode).Select(async _ =>
         {
-            if (done == warm)
-                (before, begun) = (Read(), Scheduler.Now);
-            if (done < warm + measured)
-                return;
-            Report.Phase("measurement");
-            new ScalingReport(benchmark, [.. _nodes.Select(DescribeRoles)], State.Shards.Count)
-                .Print(ReadSince(before), measured, Scheduler.Now - begun, idle, IdleSeconds);
-            Scheduler.End();
-        });
+            while (done < warm + measured)
+            {
+                int turn = turns++;
+                Customer customer = _customers[turn % _customers.Length];
+                await RunAsync(ChooseNode(customer), shop => shop.ServeAsync(customer, turn));
+                if (++done == warm)
+                    (before, begun) = (Read(), Scheduler.Now);
+                if (done == warm + measured)
+                {
+                    new ScalingReport(benchmark, [.. _nodes.Select(DescribeRoles)], State.Shards.Count)
+                        .Print(ReadSince(before), measured, Scheduler.Now - begun, idle, IdleSeconds);
+                }
+            }
+        }));
+        _anyNode.Clear();
+        Report.Phase("measurement");
     }
 
     private async Task<Member> OpenAsync(int index)
@@ -121,7 +150,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
     }
 
     /// <summary>Repeats a step once a second, until the shards and the oracle have stayed where they are for some seconds.</summary>
-    private async Task SettleAsync(int quietSeconds, Func<Task> step)
+    private async Task SettleAsync(int quietSeconds, Action<int> step)
     {
         for (int second = 0, quiet = 0; quiet < quietSeconds; second++)
         {
@@ -132,44 +161,37 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
             }
 
             string before = DescribePlacement();
-            await Task.WhenAll(step(), Task.Delay(TimeSpan.FromSeconds(1)));
+            step(second);
+            await Task.Delay(TimeSpan.FromSeconds(1));
             quiet = DescribePlacement() == before ? quiet + 1 : 0;
         }
     }
 
-    // A full load for the many seconds that placement takes would cost an hour. So a short burst stands for each second, and the nodes
-    // report the CPU time that they would have used if the busiest had been saturated. A hook raises the shards' rates too.
-    private async Task BurstAsync(Usage[] idle)
+    // A real load for the minutes that placement takes would cost hours. So each leader reports the rate that the customers of its shard
+    // would cause, with some noise, and the nodes report the CPU time that they would have used if the busiest had been saturated.
+    private void PretendLoad(int second)
     {
-        TimeSpan[] before = Array.ConvertAll(_nodes, static node => node.Process.Cpu!.Used);
-        TimeSpan begun = Scheduler.Now;
-        await LoadAsync(CustomersPerNode * Scale / BurstsPerSample, static _ => { });
-        double[] work = [.. _nodes.Select((node, i) => Math.Max(0, (node.Process.Cpu!.Used - before[i]).TotalNanoseconds
-            - (idle[i].Nanoseconds * (Scheduler.Now - begun).TotalSeconds / IdleSeconds)))];
-        foreach ((Member node, double own) in _nodes.Zip(work))
-            node.Process.Cpu!.Pretended += TimeSpan.FromSeconds(SaturatedCpu * own / work.Max());
+        Dictionary<ShardId, int> customers = new(_customers.CountBy(customer => State.ShardOf(SlotOf(customer)).Shard));
+        Dictionary<string, double> work = _nodes.ToDictionary(static node => node.Process.Name, static _ => 0.0, StringComparer.Ordinal);
+        foreach (ShardInfo shard in State.Shards)
+        {
+            int rate = RateOfCustomer * customers.GetValueOrDefault(shard.Shard);
+            if (second % SecondsPerSample == 0 || !ScalingHooks.Rates.ContainsKey(shard.Shard.Value))
+                ScalingHooks.Rates[shard.Shard.Value] = dice.Between((int)(rate * (1 - Noise)), (int)(rate * (1 + Noise)));
+            foreach (RaftMember replica in shard.Group.Replicas)
+                work[replica.NodeId] += replica.Replica == shard.PreferredLeader ? rate : rate * NodeCosts.FollowerShare;
+        }
+
+        foreach (Member node in _nodes)
+            node.Process.Cpu!.Pretended += TimeSpan.FromSeconds(SaturatedCpu * work[node.Process.Name] / work.Values.Max());
     }
 
-    private async Task LoadAsync(int transactions, Action<int> onDone)
-    {
-        FindLeaders();
-        (int begun, int done) = (0, 0);
-        await Task.WhenAll(Enumerable.Range(0, benchmark.Nodes * benchmark.CallsOfNode).Select(async _ =>
-        {
-            while (begun++ < transactions)
-            {
-                int turn = _turn++;
-                Customer customer = _customers[turn % _customers.Length];
-                await RunAsync(ChooseNode(customer), shop => shop.ServeAsync(customer, turn));
-                onDone(++done);
-            }
-        }));
-    }
+    private Slot SlotOf(Customer customer) => benchmark.Way == Way.Keys ? customer.Hash : _homes[customer.Database].Place(customer.Hash);
 
     private Member ChooseNode(Customer customer)
     {
         if (benchmark.RunsAtLeader)
-            return _leaderOfSlot[_homes[customer.Database].Place(customer.Hash).Value];
+            return _leaderOfSlot[SlotOf(customer).Value];
         if (_anyNode.Count == 0)
             Array.ForEach(dice.Some(_nodes, _nodes.Length), _anyNode.Enqueue);
         return _anyNode.Dequeue();
@@ -189,10 +211,14 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
     private string DescribeRoles(Member node)
     {
         ShardInfo[] led = [.. State.Shards.Where(shard => LeaderOf(shard.Shard) == node)];
+        int leads = CountCustomers(led.ToHashSet().Contains), has = CountCustomers(shard => shard.Group.IsOn(node.Process.Name));
         return $"{node.Process.Name}, which leads {led.Length} of its {node.Db.Node.Replicas.Count} shards"
+            + $" and {leads} of its {has} customers"
             + (LeaderOf(ShardId.Metadata) == node ? ", has the oracle" : "")
             + (Array.Exists(led, static shard => shard.Slots.Contains(Slot.OfCatalog)) ? ", has the catalog" : "");
     }
+
+    private int CountCustomers(Func<ShardInfo, bool> counts) => _customers.Count(customer => counts(State.ShardOf(SlotOf(customer))));
 
     private Usage[] Read() => Array.ConvertAll(_nodes, static node => node.Process.Cpu!.Read());
 

@@ -22,6 +22,7 @@ internal sealed class Shop(ShardForgeCluster db, Benchmark benchmark)
     private readonly Dictionary<string, Stack<ShardForgeConnection>> _idle = new(StringComparer.Ordinal);
     private readonly Statements _sql = new(benchmark.Way == Way.Placed ? "tenant_id, " : "");
     private readonly Lock _gate = new();
+    private bool _hasTemplate;
 
     /// <summary>Returns the customers in the order of their turns.</summary>
     /// <remarks>
@@ -57,17 +58,27 @@ internal sealed class Shop(ShardForgeCluster db, Benchmark benchmark)
     {
         (string database, string ids) = (customers.Key, string.Join(',', customers.Select(static each => each.Id)));
         string option = benchmark.Way is Way.Placed or Way.Unchanged ? " colocation by_parent" : "";
-        await using (ShardForgeConnection first = await db.Sql.OpenConnectionAsync())
-            await SendAsync(first, new Query(benchmark.Create ?? $"create database {database}{option}"));
-        await using ShardForgeConnection connection = await db.Sql.ForDatabase(database).OpenConnectionAsync();
-        await SendAsync(connection, new Query(_sql.Tables));
-        await SendAsync(connection, new Query($"""
-            insert into products (name, price) select 'product ' || i, i from generate_series(1, {Products}) i;
+        string create = benchmark.Create ?? $"create database {database}{option}";
+        string products = $"insert into products (name, price) select 'product ' || i, i from generate_series(1, {Products}) i";
+
+        // Each DDL statement involves all nodes, so the many databases of the tenants are copies of one.
+        bool isCopy = benchmark.Way == Way.Tenants;
+        if (isCopy && !_hasTemplate)
+        {
+            await RunAsync(database: null, $"create database {benchmark.Database}_model");
+            await RunAsync($"{benchmark.Database}_model", _sql.Tables, products);
+            _hasTemplate = true;
+        }
+
+        await RunAsync(database: null, isCopy ? $"create database {database} template {benchmark.Database}_model" : create);
+        if (!isCopy)
+            await RunAsync(database, _sql.Tables, products);
+        await RunAsync(database, $"""
             insert into customers ({_sql.Tenant}id, name, balance)
                 select {_sql.Tenant}tenant_id, 'customer', 0 from unnest(array[{ids}]) tenant_id
-            """));
+            """);
         if (benchmark.Alter is { } alter)
-            await SendAsync(connection, new Query(alter));
+            await RunAsync(database, alter);
     }
 
     /// <summary>Runs one transaction of the benchmark.</summary>
@@ -104,6 +115,14 @@ internal sealed class Shop(ShardForgeCluster db, Benchmark benchmark)
     }
 
     private static string KeyOf(int id) => $"customers/{id}";
+
+    private async Task RunAsync(string? database, params string[] texts)
+    {
+        await using ShardForgeConnection connection =
+            await (database is null ? db.Sql : db.Sql.ForDatabase(database)).OpenConnectionAsync();
+        foreach (string text in texts)
+            await SendAsync(connection, new Query(text));
+    }
 
     /// <returns>The first value of the last row, or zero.</returns>
     private static async Task<int> SendAsync(ShardForgeConnection connection, params Query[] queries)
