@@ -17,6 +17,7 @@ internal static class Invariants
     public static void Begin()
     {
         (s_areOn, Store) = (true, new());
+        Churn.Reset();
         CommitInvariants.Reset();
         LeaseInvariants.Reset();
         LooseWork.Reset();
