@@ -149,6 +149,10 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
             long bytes = replica.EstimateSize(engine);
             if (bytes <= bytesMax || replica.HasStagedWrites || (replica.NeedsCleaning && !MaySplitUnclean(replica, bytes)))
                 return;
+
+            // A split flushes the memtables. Until they fit, the shard applies nothing, and so no drop that would make room (R34).
+            if (replica.Options.Disk is { } disk && (disk.NeedsSpace || !disk.HasRoomFor(engine.MemtableBytes)))
+                return;
             if (known is null || !known.Holds(shard.Epoch, bytes, engine))
             {
                 SplitSurvey survey = await replica.SurveyForSplitAsync(core.Stopping).ConfigureAwait(false);
