@@ -63,9 +63,13 @@ internal static class CatalogCopies
                 : $"alter table if exists {table} rename to old_{table!.Split('.')[^1]}");
             try
             {
-                await restored.RestoreAsync(
+                RestoreInfo info = await restored.RestoreAsync(
                     store, new() { Chain = Chain, Tables = [table!], TargetDatabase = target, AcceptDifferences = true });
                 Compare($"the table {table} in the database {target}", await RowsOfAsync(sql, table!), await RowsOfAsync(there, table!));
+
+                // The restore has named this definition as broken, so only one that it has not named may be found below.
+                if (info.Warnings.Any(static each => each.EndsWith("refers to a missing or changed object.", StringComparison.Ordinal)))
+                    await there.QueryAsync($"drop table {table} cascade");
             }
             catch (InvalidOperationException error) when (error.Message.EndsWith("No table was restored.", StringComparison.Ordinal))
             {
