@@ -58,7 +58,7 @@ internal sealed class SessionContexts(SqlSession session)
     {
         SettingsView view = session.Settings.View;
         long now = Timestamps.ToMicroseconds(session.Engine.Client.Context.TimeProvider.GetUtcNow());
-        return new EvaluationContext
+        return new EvaluationContext(cancellationToken)
         {
             TimeZone = view.TimeZone,
             DateOrder = view.DateOrder,
@@ -76,7 +76,6 @@ internal sealed class SessionContexts(SqlSession session)
             Clock = session.Engine.Client.Context.TimeProvider,
             Random = _random,
             DatabaseName = session.DatabaseName,
-            Cancellation = cancellationToken,
             Host = new ServerView(catalog, session),
         };
     }

@@ -24,6 +24,13 @@ internal enum IntervalStyle
 /// </summary>
 internal sealed record EvaluationContext
 {
+    public EvaluationContext()
+    {
+    }
+
+    /// <summary>Creates a statement's context with its token, which spares the copy of <see cref="WithCancellation"/>.</summary>
+    public EvaluationContext(CancellationToken cancellationToken) => Cancellation = cancellationToken;
+
     /// <summary>The default settings in UTC, without a session, for values that depend on no setting.</summary>
     public static EvaluationContext Default { get; } = new();
 
@@ -108,7 +115,7 @@ internal sealed record EvaluationContext
     public EvaluationContext WithCancellation(CancellationToken cancellationToken) =>
         cancellationToken == Cancellation ? this : this with { Cancellation = cancellationToken };
 
-    public CancellationToken Cancellation { private get; init; }
+    private CancellationToken Cancellation { get; init; }
 
     private IValueFormats? Changed => Host?.ChangedFormats;
 
