@@ -62,6 +62,28 @@ public sealed class ChainClaimTests
     }
 
     [Test]
+    public async Task R268_A_snapshot_of_a_stopped_original_prunes_only_its_own_backups_until_it_adopts_the_others()
+    {
+        await (await OpenScheduledAsync()).DisposeAsync();
+        CopyVolume(s_path);
+        string[] original = await ListAsync(Chain);
+
+        await using ShardForgeCluster copy = await OpenAsync(_snapshot);
+        await copy.Settings.SetAsync("backup.retention", "1ms");
+        await TestData.UntilAsync(() => copy.Node.Ownership.Since is not null, HealthWaits.Patience, "its run has begun");
+        for (int backup = 0; backup < 4; backup++)
+            await copy.Admin.BackupNowAsync(full: true);
+        Assert.That(await ListAsync(Chain), Is.SupersetOf(original).And.Length.EqualTo(original.Length + 2));
+        Assert.That((await Backups.VerifyAsync(_store, Chain)).Problems, Is.Empty);
+        Assert.That((await copy.Admin.GetBackupsAsync()).Problems, Has.One.Contains("shardforge adopt"));
+
+        await copy.Admin.AdoptAsync();
+        Assert.That((await copy.Admin.GetBackupsAsync()).Problems, Is.Empty);
+        await copy.Admin.BackupNowAsync();
+        Assert.That((await ListAsync(Chain)).Intersect(original, StringComparer.Ordinal), Is.Empty);
+    }
+
+    [Test]
     public async Task R268_A_node_goes_on_with_its_chain_after_a_crash()
     {
         await using (await OpenScheduledAsync())
@@ -93,7 +115,7 @@ public sealed class ChainClaimTests
         LocalAdministration = false,
         OperationTimeout = HealthWaits.Patience,
         BackupStores = new Dictionary<string, BackupStoreOptions> { ["nas"] = new() { Store = _store } },
-    }, new NodeEnvironment { FileSystem = files, DiskReserveBytes = 0 }, CancellationToken.None);
+    }, new NodeEnvironment { FileSystem = files, Mount = files == _disk ? 0 : 1, DiskReserveBytes = 0 }, CancellationToken.None);
 
     private async Task<ShardForgeCluster> OpenScheduledAsync()
     {

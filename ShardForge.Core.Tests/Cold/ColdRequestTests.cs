@@ -41,6 +41,7 @@ public sealed class ColdRequestTests
         await using ShardForgeCluster copy = await OpenAsync(ConfigOf(snapshot, store) with { TimeProvider = time });
         await copy.FillAsync(Keys);
         await copy.CoolAsync();
+        await copy.Admin.AdoptAsync();
         for (int day = 0; day < 3; day++)
         {
             time.Skip(SecondsPerDay);
@@ -72,6 +73,7 @@ public sealed class ColdRequestTests
         await using ShardForgeCluster copy = await OpenAsync(ConfigOf(snapshot, store));
         await copy.FillAsync(Keys);
         await copy.CoolAsync();
+        await copy.Admin.AdoptAsync();
         Task purge = copy.Node.Cold!.PurgeAsync(default);
         await copy.UntilProblemAsync(HealthProblemKinds.ColdStorage, static _ => true);
         await copy.SettleAsync();
@@ -81,41 +83,6 @@ public sealed class ColdRequestTests
         await store.DeleteAsync((await store.NamesAsync()).Single(name => name.StartsWith(marker[..^32], StringComparison.Ordinal)));
         await purge.WaitAsync(HealthWaits.Patience);
         Assert.That(await store.NamesAsync(".sst"), Is.EquivalentTo(copy.NamedObjects()));
-    }
-
-    [Test]
-    public async Task R268_A_running_original_objects_before_a_snapshot_in_the_same_place_purges()
-    {
-        FlakyStore store = new();
-        ShardForge.Testing.FaultyFileSystem disk = new(), snapshot = new();
-        await using ShardForgeCluster db = await OpenAsync(ConfigOf("/data", store), Quick with { FileSystem = disk });
-        await db.FillAsync(Keys);
-        await db.CoolAsync();
-        CopyVolume(disk, snapshot, "/data");
-
-        await using ShardForgeCluster copy = await OpenAsync(ConfigOf("/data", store), Quick with { FileSystem = snapshot });
-        using CancellationTokenSource cancel = new();
-        Task purge = copy.Node.Cold!.PurgeAsync(cancel.Token);
-        await copy.FillAsync(Keys);
-        await copy.CoolAsync();
-        await copy.UntilProblemAsync(HealthProblemKinds.ColdStorage, static _ => true);
-        await cancel.CancelAsync();
-        await purge.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        await db.CheckAsync(Keys);
-
-        static void CopyVolume(IFileSystem from, IFileSystem to, string directory)
-        {
-            to.CreateDirectory(directory);
-            foreach (string path in from.ListFiles(directory))
-            {
-                using IFile file = from.Open(path, FileOpenMode.Read);
-                byte[] bytes = new byte[file.Length];
-                DurableFile.Write(to, path, bytes.AsSpan(0, file.Read(bytes, 0)));
-            }
-
-            foreach (string inner in from.ListDirectories(directory))
-                CopyVolume(from, to, inner);
-        }
     }
 
     [Test]

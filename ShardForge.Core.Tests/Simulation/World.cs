@@ -122,6 +122,8 @@ internal sealed class World
     {
         if (await machine.CallAsync(static node => Task.FromResult(node.Db?.GetStatus())) is not { } status)
             return "it does not answer";
+        if (status.ProblemDetails.Any(static each => Administrator.AsksForAdoption(each.Remedy)))
+            await machine.CallAsync(static node => Task.FromResult(node.Db?.Node.Ownership.TryAdopt()));
         return status.ProblemDetails.FirstOrDefault(static each => !s_lastingProblems.Contains(each.Kind))?.Text
             ?? await machine.FindWhyNotReadyAsync()
             ?? (status.Shards.Append(status.Metadata!).Any(group => group.Replicas.Count < (Members.Count < 3 ? 1 : 3))

@@ -71,6 +71,10 @@ public abstract class AdminClient : IClusterAdmin
         AskAsync<AdminAction>(new() { Command = AdminCommand.Compact }, cancellationToken);
 
     /// <inheritdoc/>
+    public Task<AdminAction> AdoptAsync(CancellationToken cancellationToken = default) =>
+        AskAsync<AdminAction>(new() { Command = AdminCommand.Adopt }, cancellationToken);
+
+    /// <inheritdoc/>
     public Task<AdminAction> StartPurgeAsync(long? bytesPerSecond = null, CancellationToken cancellationToken = default) =>
         AskAsync<AdminAction>(new() { Command = AdminCommand.StartPurge, BytesPerSecond = bytesPerSecond }, cancellationToken);
 

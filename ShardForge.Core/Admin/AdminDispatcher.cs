@@ -41,6 +41,7 @@ internal sealed class AdminDispatcher(IAdminHost host, AuditLog audit)
         AdminCommand.Check => AnswerAsync(host.Sql.Client.Context.Tasks.RunCancellableAsync("consistency check", detail: null,
             (job, stop) => ConsistencyCheck.RunAsync(host.Sql, job, wrongIndexes: null, lost: [], stop), token)),
         AdminCommand.Compact => AnswerAsync(_cluster.CompactAsync(token)),
+        AdminCommand.Adopt => AnswerAsync(_cluster.AdoptAsync(token)),
         AdminCommand.StartPurge => AnswerAsync(host.Purge.StartAsync(request.BytesPerSecond, token)),
         AdminCommand.PurgeStatus => AnswerAsync(host.Purge.GetAsync(token)),
         AdminCommand.CancelPurge => AnswerAsync(host.Purge.CancelAsync(token)),

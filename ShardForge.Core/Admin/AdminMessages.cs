@@ -183,6 +183,7 @@ internal enum AdminCommand
     StartPurge,
     PurgeStatus,
     CancelPurge,
+    Adopt,
 }
 
 /// <summary>The result of a backup or restore.</summary>

@@ -75,6 +75,8 @@ internal sealed class AdminPeers(IAdminHost host) : IPeerRequestHandler
             return PeerReply.Empty;
         }
 
+        if (request.Payload.Span[1..] is [(byte)AdminQuestion.Adopt])
+            return host.TryAdopt() ? PeerReply.Copy("true"u8) : PeerReply.Empty;
         if (request.Payload.Length != 2)
             return PeerReply.Empty;
 
@@ -131,4 +133,7 @@ internal enum AdminQuestion : byte
 
     /// <summary>The same, with the bytes under each data key.</summary>
     PurgeAndKeys = 22,
+
+    /// <summary>No question, but an administrator's <see cref="IClusterAdmin.AdoptAsync"/>. A node of 0.6 ignores it.</summary>
+    Adopt = 23,
 }

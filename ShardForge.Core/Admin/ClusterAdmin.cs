@@ -95,6 +95,16 @@ internal sealed class ClusterAdmin(IAdminHost host)
         };
     }
 
+    public async Task<AdminAction> AdoptAsync(CancellationToken cancellationToken)
+    {
+        StateOrThrow();
+        bool isAdopted = host.TryAdopt();
+        isAdopted |= (await AskAllAsync(AdminQuestion.Adopt, host.GetStatus(), cancellationToken).ConfigureAwait(false)).Count > 0;
+        return isAdopted
+            ? new AdminAction { IsDone = true, Text = "This cluster now deletes the cold objects and backups of its earlier runs too." }
+            : throw new ShardUnavailableException("No storage node of version 0.7 or later has answered. Try again.");
+    }
+
     public async Task<AdminAction> FinishUpgradeAsync(bool dryRun, CancellationToken cancellationToken)
     {
         ClusterOverview status = await GetStatusAsync(cancellationToken).ConfigureAwait(false);

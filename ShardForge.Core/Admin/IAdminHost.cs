@@ -80,6 +80,9 @@ internal interface IAdminHost
 
     IPurgeHost Purge { get; }
 
+    /// <summary>Lets a storage node own all cold objects and backups, as the others then do. A client node returns false.</summary>
+    bool TryAdopt();
+
     BackupScheduler Scheduler { get; }
 
     /// <summary>Bulk-loads entries, including table rows, in several transactions. Returns the number of entries.</summary>

@@ -182,6 +182,14 @@ public interface IClusterAdmin
     Task<AdminAction> CancelPurgeAsync(CancellationToken cancellationToken = default);
 
     /// <summary>
+    /// Declares that this cluster is no copy of one that is still needed, so that it may delete the cold objects and scheduled backups of
+    /// its earlier runs. Never call it on a volume snapshot whose original you keep.
+    /// </summary>
+    /// <remarks>After all storage nodes have been rebooted or moved at once, the cluster keeps those until this call.</remarks>
+    /// <param name="cancellationToken">Cancels the wait; the call may still take effect.</param>
+    Task<AdminAction> AdoptAsync(CancellationToken cancellationToken = default);
+
+    /// <summary>
     /// Compares every index with its table, and checks unique, not-null, check and foreign key constraints. All tables are read at one
     /// snapshot and without locks, while clients write.
     /// </summary>

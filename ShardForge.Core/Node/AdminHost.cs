@@ -123,6 +123,8 @@ internal sealed class AdminHost(NodeRuntime node) : IAdminHost
 
     public IPurgeHost Purge => node.Purge;
 
+    public bool TryAdopt() => node.Ownership.TryAdopt();
+
     public Task CompactAsync(CancellationToken cancellationToken) =>
         node.Transactions.Tasks.RunCancellableAsync("manual compaction", detail: null, async (job, token) =>
         {

@@ -19,6 +19,12 @@ namespace ShardForge.Node;
 /// </remarks>
 internal static partial class DirectoryPlace
 {
+    private const int WorkingDirectory = -100;
+
+    // Where the system names no boot, its minute does. A step of the clock only costs the evidence.
+    private static readonly long s_bootMinute =
+        (TimeProvider.System.GetUtcNow().ToUnixTimeMilliseconds() - Environment.TickCount64) / 60_000;
+
     private static bool IsInContainer => Environment.GetEnvironmentVariable("DOTNET_RUNNING_IN_CONTAINER") is "true" or "1"
         || Environment.GetEnvironmentVariable("KUBERNETES_SERVICE_HOST") is not null
         || File.Exists("/.dockerenv") || File.Exists("/run/.containerenv");
@@ -29,6 +35,23 @@ internal static partial class DirectoryPlace
         string place = !files.IsPhysical() ? path
             : $"{(IsInContainer ? "" : Environment.MachineName)}\n{NameOf(path)}\n{Examine(path).Identity}";
         return XxHash64.HashToUInt64(Encoding.UTF8.GetBytes(place)).ToString("x16", CultureInfo.InvariantCulture);
+    }
+
+    /// <summary>Names this boot of the machine, and this attachment of a directory's volume to it, which no snapshot contains.</summary>
+    /// <remarks>
+    /// Linux gives a detached volume's device number to the next volume, but never repeats its <c>diskseq</c> (from 5.15 on). A file system
+    /// without a disk, such as NFS or ZFS, has only the unique id of its mount (from 6.8 on), which a new container changes.
+    /// </remarks>
+    public static string MountOf(string path)
+    {
+        if (!OperatingSystem.IsLinux())
+            return s_bootMinute.ToString(CultureInfo.InvariantCulture);
+        ulong device = Examine(path).Device;
+        string disk = $"/sys/dev/block/{(uint)device}:{device >> 32}";
+
+        // .NET would resolve ".." before the link, which leads from a partition to its disk only afterwards.
+        string? attachment = TryRead($"{disk}/diskseq") ?? TryRead($"{PipeAddress.Resolve(disk)}/../diskseq");
+        return $"{TryRead("/proc/sys/kernel/random/boot_id") ?? $"{s_bootMinute}"}-{device}-{attachment ?? $"m{MountIdOf(path)}"}";
     }
 
     /// <summary>Returns the place of a directory on disk as a text for <see cref="HasComeFrom"/>.</summary>
@@ -56,6 +79,27 @@ internal static partial class DirectoryPlace
     private static string NameOf(string path) =>
         OperatingSystem.IsWindows() ? PipeAddress.Resolve(path).ToUpperInvariant() : PipeAddress.Resolve(path);
 
+    private static string? TryRead(string path)
+    {
+        try
+        {
+            return File.ReadAllText(path).Trim();
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            return null;
+        }
+    }
+
+    // The id is at byte 144 of struct statx. An older kernel gives the id that it reuses, or none.
+    private static ulong MountIdOf(string path)
+    {
+        const uint UniqueMountId = 0x4000;
+        Span<ulong> status = stackalloc ulong[32];
+        bool hasCall = Examine(path).Identity.Length > 0;
+        return hasCall && GetStatus(WorkingDirectory, path, flags: 0, UniqueMountId, status) == 0 ? status[18] : 0;
+    }
+
     // An empty mount point counts as gone, and a directory that this user may not read does not.
     private static bool IsGone(string path)
     {
@@ -76,7 +120,6 @@ internal static partial class DirectoryPlace
             return (Directory.GetCreationTimeUtc(path).Ticks.ToString(CultureInfo.InvariantCulture), 0);
 
         // struct statx is the same on all processors: the mask is at byte 0, the inode at 32, the birth time at 80, the device at 136.
-        const int WorkingDirectory = -100;
         const uint Inode = 0x100, BirthTime = 0x800;
         Span<ulong> status = stackalloc ulong[32];
         try

@@ -17,6 +17,9 @@ internal sealed record NodeEnvironment
     /// <summary>The file system. Null means real files if there is a data directory, and in-memory files otherwise.</summary>
     public IFileSystem? FileSystem { get; init; }
 
+    /// <summary>Stands for the boot and the volume of a <see cref="FileSystem"/> that is not physical.</summary>
+    public int Mount { get; init; }
+
     /// <summary>The host's keys, once a start has looked at them. They cache what they derive from a passphrase.</summary>
     public HostKeys? HostKeys { get; init; }
 

@@ -202,6 +202,8 @@ internal sealed class NodeRuntime
 
     public IdleShardMaintenance IdleShardMaintenance => _quiet;
 
+    public Ownership Ownership => _core.Ownership;
+
     /// <summary>The loops of cold storage, or null if the node has none.</summary>
     public ColdUpkeep? Cold { get; private set; }
 
@@ -406,6 +408,7 @@ internal sealed class NodeRuntime
             () => BackupSchedule.Of(metadata.Current?.ChangedSettings ?? SettingTable.Empty), DescribeForBackup,
             () => metadata.ClusterTime, _core.Loggers.CreateLogger("ShardForge.Backup"))
         {
+            OwnedSince = () => _core.Ownership.Since ?? ulong.MaxValue,
             Directory = !_core.Location.Files.IsPhysical() ? null : new ScheduleClaim($"{_core.Directory.Identity.InstanceId:N}",
                 DirectoryPlace.Describe(_core.Location.Path), earlier => DirectoryPlace.HasComeFrom(_core.Location.Path, earlier)),
         };
@@ -510,6 +513,7 @@ internal sealed class NodeRuntime
             _release.RunAsync(),
             _quiet.RunAsync(historyWindow),
             new ErasedRangePurge(_core, _replicas, _release).RunAsync(),
+            _core.Ownership.RunAsync(Client, !_core.Location.IsFormed && record.Version == ClusterState.FormationVersion),
             Cold?.RunAsync(record.ClusterId) ?? Task.CompletedTask,
             _hosting.RunAsync(record),
             Repair.RunAsync(),

@@ -31,7 +31,7 @@ public sealed class NodeFileTests
         Assert.That(file.TryWrite(runs, "An old copy."), Is.True);
         _files.PowerCut(seed);
         Assert.That(file.Read().Runs, Is.EqualTo(runs));
-        Assert.That(file.Read().Refusal, Is.EqualTo("An old copy."));
+        Assert.That(file.Read().Text, Is.EqualTo("An old copy."));
     }
 
     [Test]
@@ -42,14 +42,14 @@ public sealed class NodeFileTests
         DirectoryRun run = new(Guid.NewGuid(), 1, 2, 3);
         file.TryWrite([run, run, run]);
         file.TryWrite([run]);
-        Assert.That((file.Read().Runs.Single(), file.Read().Refusal), Is.EqualTo((run, (string?)null)));
+        Assert.That((file.Read().Runs.Single(), file.Read().Text), Is.EqualTo((run, (string?)null)));
         _files.FailWhen(static _ => true);
         Assert.That(file.Read().Runs, Is.Empty);
         _files.FailWhen(static _ => true);
         Assert.That(file.TryWrite([]), Is.False);
         _files.FailNothing();
         Corrupt("/data/peer-runs");
-        Assert.That((file.Read().Runs.Length, file.Read().Refusal), Is.EqualTo((0, (string?)null)));
+        Assert.That((file.Read().Runs.Length, file.Read().Text), Is.EqualTo((0, (string?)null)));
     }
 
     [Test]

@@ -8,6 +8,9 @@ internal static class Administrator
 {
     private const int ShardsMax = 10;
 
+    /// <summary>Whether a text asks for the command that a cluster needs after all its machines have lost power (R268).</summary>
+    public static bool AsksForAdoption(string text) => text.Contains("shardforge adopt", StringComparison.Ordinal);
+
     public static Task TransferLeadershipAsync(Nemesis nemesis) => CommandAsync(nemesis, "transfers a leadership", (db, dice) =>
     {
         ShardGroupStatus shard = dice.Pick(db.GetStatus().Shards);

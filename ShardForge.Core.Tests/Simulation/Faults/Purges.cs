@@ -25,6 +25,9 @@ internal static class Purges
         while (await db.Admin.GetPurgeAsync() is { State: PurgeState.Running } status
             && !status.Obstacles.Any(static obstacle => s_lasting.Any(obstacle.Contains)))
         {
+            if (status.Obstacles.Any(Administrator.AsksForAdoption))
+                await db.Admin.AdoptAsync();
+
             // With tiny ranges, each of which goes back to cold storage, a purge takes minutes.
             if (status.Nodes.Sum(static node => node.RewrittenBytes) is var bytes && bytes > rewritten)
                 (rewritten, end) = (bytes, Scheduler.RunningTime + s_limit);

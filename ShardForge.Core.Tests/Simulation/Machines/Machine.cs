@@ -31,6 +31,8 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
     public bool IsStranger { get; set; }
 
     /// <summary>The running process, or null.</summary>
+    public int PowerCuts { get; private set; }
+
     public NodeProcess? Node { get; private set; }
 
     public void Start()
@@ -86,6 +88,7 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
         EndGuest(closes: false);
         EndProcess();
         Disk.CutPower();
+        PowerCuts++;
         world.Network.PoweredOff.Add(host);
         return new Undo(() =>
         {

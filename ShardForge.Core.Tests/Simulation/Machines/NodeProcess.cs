@@ -44,6 +44,7 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
         NodeEnvironment environment = new()
         {
             FileSystem = machine.Disk.Files,
+            Mount = machine.PowerCuts,
             Transport = Transport,
             EncryptsLinks = false,      // the system's TLS has randomness that no seed decides
             HostName = machine.Name,

@@ -21,6 +21,12 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
     // The full backups that the caller's key cannot decrypt.
     private readonly HashSet<string> _locked = new(StringComparer.Ordinal);
 
+    /// <summary>Backups from before this timestamp stay, because they may be those of the cluster's original (R268).</summary>
+    public ulong OwnedSince { get; init; }
+
+    /// <summary>The timestamp of the newest backup that has stayed only for <see cref="OwnedSince"/>, or null.</summary>
+    public ulong? Withheld { get; private set; }
+
     /// <returns>The number of backups that were unlisted.</returns>
     public async Task<int> RunAsync(CancellationToken cancellationToken)
     {
@@ -30,7 +36,9 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         await FindBrokenAsync(state, cancellationToken).ConfigureAwait(false);
         if (!retention.Force && !state.Backups.Any(IsSoundFull))
             await RefuseAsync(state, cancellationToken).ConfigureAwait(false);
-        List<string> leaving = [.. Choose(state.Backups).Select(static backup => backup.Name)];
+        List<BackupManifest> expired = Choose(state.Backups);
+        Withheld = expired.Where(backup => backup.Timestamp < OwnedSince).Max(static backup => (ulong?)backup.Timestamp);
+        List<string> leaving = [.. expired.Where(backup => backup.Timestamp >= OwnedSince).Select(static backup => backup.Name)];
         if (retention.Force)
             leaving.AddRange(state.Readable.Corrupt.Select(static backup => backup.Name));
 

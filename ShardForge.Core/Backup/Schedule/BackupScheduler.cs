@@ -1,4 +1,5 @@
 using Microsoft.Extensions.Logging;
+using ShardForge.Backup.Catalog;
 using ShardForge.Backup.Produce;
 using ShardForge.Common;
 using ShardForge.Transactions;
@@ -50,6 +51,9 @@ internal sealed partial class BackupScheduler(
 
     /// <summary>What tells the node's data directory from its copies. Null if it cannot be copied.</summary>
     public ScheduleClaim? Directory { get; init; }
+
+    /// <summary>Returns the timestamp from which backups are known to be this cluster's, and not those of its original (R268).</summary>
+    public Func<ulong> OwnedSince { get; init; } = static () => 0;
 
     private DateTimeOffset Now => client.Context.TimeProvider.GetUtcNow();
 
@@ -192,6 +196,14 @@ internal sealed partial class BackupScheduler(
                 "Make sure that the nodes may delete from the store, and run `shardforge backup now --full`."));
         }
 
+        if (current.Retention is not null && record.Withheld < OwnedSince())
+        {
+            problems.Add(HealthProblem.Degraded(HealthProblemKinds.TaskFailing, node: null,
+                $"Expired backups of earlier runs and the archive after them stay in '{current.Store}', because the cluster cannot tell "
+                + "its last start from that of a volume snapshot, whose original would need them.",
+                "If this cluster is no copy, or its original is gone for good, run `shardforge adopt`."));
+        }
+
         if (current.IsArchiving && _archive.FindProblem(record) is { } stopped)
         {
             problems.Add(Stopped($"The archive to '{current.Store}' has stopped. {stopped}",
@@ -274,7 +286,8 @@ internal sealed partial class BackupScheduler(
         async Task<ScheduleRecord?> MoveAsync(string from, string? fork)
         {
             await RecordAsync(current, before => before.Target != from ? before
-                : before with { Fork = fork, LastBackup = null, LastFull = null, CancelledAt = null }, token).ConfigureAwait(false);
+                : before with { Fork = fork, LastBackup = null, LastFull = null, CancelledAt = null, Withheld = null }, token)
+                .ConfigureAwait(false);
             return _record is { } changed && changed.IsOf(current) ? changed : null;
         }
     }
@@ -372,7 +385,8 @@ internal sealed partial class BackupScheduler(
             LastFull = made.IsFull ? at : before.LastFull,
         }, stopping).ConfigureAwait(false);
         Wake();
-        if (current.Retention is { } retention && (made.IsFull || !(at - record.LastPruned < s_prunePause)))
+        if (current.Retention is { } retention
+            && (made.IsFull || record.Withheld >= OwnedSince() || !(at - record.LastPruned < s_prunePause)))
             await PruneAsync(current, record, store, retention, at, limit.Token).ConfigureAwait(false);
         return made;
     }
@@ -387,8 +401,10 @@ internal sealed partial class BackupScheduler(
                 != ChainStanding.Owner)
                 return;
             BackupRetention policy = new() { KeepFor = retention, Encryption = store.Encryption };
-            await Backups.PruneAsync(store.Objects, record.Target, policy, cancellationToken).ConfigureAwait(false);
-            await RecordAsync(current, before => before with { LastPruned = at }, cancellationToken).ConfigureAwait(false);
+            Pruning pruning = new(new(store.Objects), record.Target, policy, TimeProvider.System) { OwnedSince = OwnedSince() };
+            await pruning.RunAsync(cancellationToken).ConfigureAwait(false);
+            await RecordAsync(current, before => before with { LastPruned = at, Withheld = pruning.Withheld }, cancellationToken)
+                .ConfigureAwait(false);
         }
         catch (Exception error) when (!cancellationToken.IsCancellationRequested)
         {

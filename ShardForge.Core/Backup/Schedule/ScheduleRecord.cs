@@ -21,6 +21,9 @@ internal sealed record ScheduleRecord(string Store, string Chain, DateTimeOffset
 
     public DateTimeOffset? LastPruned { get; init; }
 
+    /// <summary>The timestamp of the newest backup that the last pruning has kept because the cluster did not own it, or null.</summary>
+    public ulong? Withheld { get; init; }
+
     /// <summary>The node that began a backup and has not reported its end. It may have died since.</summary>
     public string? BegunOn { get; init; }
 

@@ -88,6 +88,7 @@ internal static class Tool
             DirectoryCommands.Verify(host),
             DirectoryCommands.Compact(host),
             PurgeCommand.Create(host),
+            ActionCommands.Adopt(host),
             DirectoryCommands.Repair(host),
             RecoverCommand.Create(host),
             DirectoryCommands.Inspect(host),

@@ -29,6 +29,7 @@ internal static class ColdStart
         string prefix = NodeIdentity.Read(location.Files, location.Path) is { } identity && identity.ClusterId != Guid.Empty
             ? PrefixOf(identity.ClusterId, identity.InstanceId) : "";
         bool hasTables;
+        (string Marker, HashSet<string> Listed)? rival = null;
         try
         {
             if (!wasUsed && !options.BringBack)
@@ -36,6 +37,8 @@ internal static class ColdStart
             hasTables = prefix.Length == 0 || await ColdObjects.CallAsync(
                 token => new ColdStore(store).FindTableAsync(prefix, token), ColdObjects.Timeout, cancellationToken)
                 .ConfigureAwait(false) is not null;
+            if (wasUsed && prefix.Length > 0)
+                rival = await FindRivalAsync(store, location, prefix, cancellationToken).ConfigureAwait(false);
         }
         catch (Exception error) when (!cancellationToken.IsCancellationRequested)
         {
@@ -44,11 +47,22 @@ internal static class ColdStart
                 + "objects. Nothing was changed.", error);
         }
 
+        if (rival is var (marker, listed) && FindStubs().FirstOrDefault(each => each.Name.StartsWith(prefix, StringComparison.Ordinal)
+            && !listed.Contains(each.Name)) is { } lost)
+        {
+            throw new ConfigurationException(Setting,
+                $"Another copy of {location.Path} has used its cold storage, and objects that this one needs are gone, like {lost.Name}. "
+                + "Start the other copy instead, put the objects back, or restore a backup. If other nodes have the data, start this one "
+                + $"with an empty directory. To serve what is left, delete the object {marker}. Nothing was changed.");
+        }
+
         return hasTables || FindStub() is not { } orphan ? store : throw new ConfigurationException(Setting,
             $"The store of ColdStorage has none of this node's objects, such as {orphan.Name}, which {orphan.Path} names. Give the store "
             + "that the node has used, or mount its folder. Nothing was changed.");
 
-        ColdStub? FindStub() => StubScan.Of(location.Files, location.ShardFolders, cancellationToken).Named.Values.FirstOrDefault();
+        ColdStub? FindStub() => FindStubs().FirstOrDefault();
+
+        IEnumerable<ColdStub> FindStubs() => StubScan.Of(location.Files, location.ShardFolders, cancellationToken).Named.Values;
     }
 
     /// <summary>Returns the directories that <see cref="CheckAsync"/> would create for a folder store, innermost first.</summary>
@@ -76,6 +90,20 @@ internal static class ColdStart
         {
             // It is not empty, so its parents stay too. The caller reports why the start was refused.
         }
+    }
+
+    /// <summary>Returns an owner marker that the directory has never known, with all of the node's objects, or null (R268).</summary>
+    private static async Task<(string, HashSet<string>)?> FindRivalAsync(
+        IObjectStore store, DataLocation location, string prefix, CancellationToken cancellationToken)
+    {
+        ColdLedger ledger = new(location.Files, location.Path);
+        ledger.Load();
+        HashSet<string> markers = await ListAsync($"{prefix}{ColdSweep.MarkerStem}").ConfigureAwait(false);
+        return markers.Except(ledger.Markers, StringComparer.Ordinal).FirstOrDefault() is { } marker
+            ? (marker, await ListAsync(prefix).ConfigureAwait(false)) : null;
+
+        Task<HashSet<string>> ListAsync(string start) =>
+            ColdObjects.CallAsync(token => ColdSweep.ListAsync(store, start, token), ColdObjects.Timeout, cancellationToken);
     }
 
     // The name is the same at each start, so that an object which a crash has left is deleted by the next.

@@ -1,4 +1,4 @@
-using System.Diagnostics;
+using System.Globalization;
 using ShardForge.Backup;
 using ShardForge.Backup.Stores;
 using ShardForge.Storage;
@@ -13,24 +13,27 @@ namespace ShardForge.Node.Cold;
 /// (R268). A marker is its own if its ledger lists it, and it names the directory's <see cref="DirectoryPlace"/>, or none as in 0.6.</para>
 /// <para>A snapshot that is mounted in the original's place knows the marker of its moment. So the marker is replaced whenever the
 /// directory moves on: at the start, before and after uploads, every hour, and at a graceful stop. A running node also writes a new one
-/// when its marker is gone, and a purge gives it the time for that.</para>
+/// when its marker is gone.</para>
+/// <para>A snapshot of a stopped original sees no other marker. So an object's name begins with the timestamp from which its writer owned
+/// the store, unless that is 0, and a run deletes only the objects that its <see cref="Ownership"/> covers.</para>
 /// <para>Uploads run in the same loop, so an object without a stub is never about to get one. A stub that moves between directories can
 /// escape one scan, but a deletion needs every scan of a day to miss it, or two in a row during a purge.</para>
 /// </remarks>
 internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectStore store, ColdObjects objects, string prefix)
 {
-    /// <summary>The rounds that a purge waits after a marker has gone. If its writer still runs, it looks every ten rounds.</summary>
-    private const int ObjectionRounds = 30;
+    public const string MarkerStem = "owner-";
+
+    private const int StampDigits = 16, RandomDigits = 32;
 
     private static readonly TimeSpan s_grace = TimeSpan.FromDays(1), s_listTimeout = TimeSpan.FromMinutes(10);
 
     /// <summary>A sweep replaces an older marker. This is less than the time between two sweeps.</summary>
     private static readonly TimeSpan s_markerAge = TimeSpan.FromMinutes(30);
 
-    private readonly string _markerPrefix = $"{prefix}owner-";
+    private readonly string _markerPrefix = prefix + MarkerStem;
     private ColdLedger? _ledger;
-    private bool _isPostponed, _hasEarlierMarkers;
-    private long? _takenOverAt;
+    private bool _isPostponed;
+    private volatile ulong[] _keptStamps = [];
     private string? _marker;
     private DateTimeOffset _markedAt;
 
@@ -43,11 +46,14 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
     /// <summary>When the next object may be deleted, or null if none is waiting.</summary>
     public DateTimeOffset? NextDeletion { get; private set; }
 
-    /// <summary>Whether the last sweep left the unnamed objects alone because a replica was not open, and all are open now.</summary>
-    public bool CanCatchUp => _isPostponed && AreAllOpen();
+    /// <summary>The number of objects that no stub names, but that the original of this directory may need. Thread-safe.</summary>
+    public int KeptCount => _keptStamps.Count(stamp => stamp < core.Ownership.Since);
 
-    /// <summary>Returns a random name for an object, which no earlier run of the node has used.</summary>
-    public string NewName() => $"{core.Random.NextGuid($"run {core.Directory.Identity.OpenCount}"):N}";
+    /// <summary>Whether the last sweep left unnamed objects alone for a reason that is over: a closed replica, or no ownership.</summary>
+    public bool CanCatchUp => (_isPostponed && AreAllOpen()) || (_keptStamps is [.., ulong newest] && newest >= core.Ownership.Since);
+
+    /// <summary>Returns a name for an upload, which no earlier run of the node has used.</summary>
+    public string NewName() => core.Ownership.Since is > 0 and ulong since ? $"{since:x16}{NewRandom()}" : NewRandom();
 
     /// <summary>Whether a stub has been written since the marker.</summary>
     public bool IsMarkerOutdated { get; set; }
@@ -58,7 +64,7 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
     public async Task RenewMarkerAsync(CancellationToken cancellationToken)
     {
         ColdLedger ledger = await LoadAsync().ConfigureAwait(false);
-        string marker = $"{_markerPrefix}{core.Location.Place}-{NewName()}";
+        string marker = $"{_markerPrefix}{core.Location.Place}-{NewRandom()}";
         ledger.Markers.Add(marker);
         await BlockAsync(ledger.Save).ConfigureAwait(false);
         await ColdObjects.CallAsync(async token =>
@@ -67,8 +73,6 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
             await store.PutAsync(marker, content, onlyIfAbsent: false, token).ConfigureAwait(false);
         }, ColdObjects.Timeout, cancellationToken).ConfigureAwait(false);
         await RemoveMarkersAsync(ledger, kept: 1, cancellationToken).ConfigureAwait(false);
-        if (_hasEarlierMarkers)
-            (_hasEarlierMarkers, _takenOverAt) = (false, Stopwatch.GetTimestamp());
         (_marker, _markedAt, IsMarkerOutdated) = (marker, core.Config.TimeProvider.GetUtcNow(), false);
     }
 
@@ -90,7 +94,8 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         _isPostponed = !isWhole || !AreAllOpen();
         if (scan.Named.Keys.FirstOrDefault(IsOwn) is { } named)
             objects.NoteObject(named);
-        HashSet<string> listed = await ColdObjects.CallAsync(ListAsync, s_listTimeout, core.Stopping).ConfigureAwait(false);
+        HashSet<string> listed = await ColdObjects.CallAsync(token => ListAsync(store, prefix, token), s_listTimeout, core.Stopping)
+            .ConfigureAwait(false);
         HashSet<string> tables = new(listed.Where(IsUpload), StringComparer.Ordinal);
         ColdStub[] lost = [.. scan.Named.Values.Where(stub => IsOwn(stub.Name) && !tables.Contains(stub.Name))];
         if (lost.Length > 0 && tables.Count == 0)
@@ -100,23 +105,29 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         }
 
         Lost = lost;
-        string? foreign = listed.FirstOrDefault(name => IsMarker(name) && !ledger.Markers.Contains(name));
-        if (foreign is null && ForeignMarker is not null)
-            _takenOverAt = Stopwatch.GetTimestamp();
-        ForeignMarker = foreign;
+        ForeignMarker = listed.FirstOrDefault(name => IsMarker(name) && !ledger.Markers.Contains(name));
         if (_marker is not null && !listed.Contains(_marker))
             _marker = null;
         DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
         if (tables.Count > 0 && (_marker is null || (now - _markedAt).Duration() >= s_markerAge))
             await RenewMarkerAsync(core.Stopping).ConfigureAwait(false);
 
-        bool awaitsObjection = isPurge && _takenOverAt is { } since && Stopwatch.GetElapsedTime(since) < ObjectionRounds * core.ColdRound;
-        bool mayDelete = ForeignMarker is null && !awaitsObjection && !_isPostponed && scan.Error is null;
+        bool mayDelete = ForeignMarker is null && !_isPostponed && scan.Error is null;
         foreach (string name in ledger.Unnamed.Keys.Where(name => ForeignMarker is not null || !IsUnnamed(name)).ToArray())
             ledger.Unnamed.Remove(name);
         string[] due = [.. ledger.Unnamed.Where(each => isPurge || now - each.Value >= s_grace).Select(static each => each.Key)];
-        foreach (string name in tables.Where(name => mayDelete && IsUnnamed(name)))
-            ledger.Unnamed.TryAdd(name, now);
+
+        // What an owner has put into the ledger is not named by a later snapshot either, so any run may delete it.
+        List<ulong> kept = [];
+        foreach (string name in tables.Where(name => mayDelete && IsUnnamed(name) && !ledger.Unnamed.ContainsKey(name)))
+        {
+            if (StampOf(name) >= core.Ownership.Since)
+                ledger.Unnamed.Add(name, now);
+            else
+                kept.Add(StampOf(name));
+        }
+
+        _keptStamps = [.. kept.Order()];
         if (mayDelete)
             tables.ExceptWith(await DeleteDueAsync(ledger, scan, due).ConfigureAwait(false));
         NextDeletion = mayDelete && ledger.Unnamed.Count > 0 ? ledger.Unnamed.Values.Min() + s_grace : null;
@@ -127,9 +138,17 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         await BlockAsync(isEmpty && core.Config.ColdStorage!.BringBack ? ledger.Delete : ledger.Save).ConfigureAwait(false);
         if (scan.Error is { } error)
             throw new IOException($"No objects are deleted while a stub may be unreadable: {error.Message}", error);
-        return mayDelete;
+        return mayDelete && kept.Count == 0;
 
         bool IsUnnamed(string name) => tables.Contains(name) && !scan.Named.ContainsKey(name);
+    }
+
+    public static async Task<HashSet<string>> ListAsync(IObjectStore source, string start, CancellationToken cancellationToken)
+    {
+        HashSet<string> names = new(StringComparer.Ordinal);
+        await foreach (StoredObject found in source.ListAsync(start, cancellationToken).ConfigureAwait(false))
+            names.Add(found.Name);
+        return names;
     }
 
     private static async Task BlockAsync(Action work)
@@ -138,6 +157,11 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         await using (threads.ConfigureAwait(false))
             await threads.RunAsync("cold storage", work).ConfigureAwait(false);
     }
+
+    private string NewRandom() => $"{core.Random.NextGuid($"run {core.Directory.Identity.OpenCount}"):N}";
+
+    private ulong StampOf(string upload) => upload.Length - prefix.Length - ColdStore.TableSuffix.Length != StampDigits + RandomDigits ? 0
+        : ulong.Parse(upload.AsSpan(prefix.Length, StampDigits), NumberStyles.HexNumber, CultureInfo.InvariantCulture);
 
     private bool IsOwn(string name) => name.StartsWith(prefix, StringComparison.Ordinal);
 
@@ -167,7 +191,6 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         await BlockAsync(ledger.Load).ConfigureAwait(false);
         ledger.Markers.RemoveAll(name => name[(name.LastIndexOf('/') + 1)..].Split('-') is [_, string place, _]
             && place != core.Location.Place);
-        _hasEarlierMarkers = ledger.Markers.Count > 0;
         return _ledger = ledger;
     }
 
@@ -186,14 +209,6 @@ internal sealed class ColdSweep(NodeCore core, OpenReplicas replicas, IObjectSto
         {
             return false;
         }
-    }
-
-    private async Task<HashSet<string>> ListAsync(CancellationToken cancellationToken)
-    {
-        HashSet<string> names = new(StringComparer.Ordinal);
-        await foreach (StoredObject found in store.ListAsync(prefix, cancellationToken).ConfigureAwait(false))
-            names.Add(found.Name);
-        return names;
     }
 
     private async Task RemoveMarkersAsync(ColdLedger ledger, int kept, CancellationToken cancellationToken)

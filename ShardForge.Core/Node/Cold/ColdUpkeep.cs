@@ -102,6 +102,13 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
                 $"When the other copy is gone for good, or if the directory has only been moved, delete the object {marker}.");
         }
 
+        if (_sweep?.KeptCount is > 0 and int kept)
+        {
+            yield return Problem($"Node {node} keeps {kept:N0} cold objects of earlier runs that it no longer needs, because it cannot "
+                + "tell its last start from that of a volume snapshot, whose original would need them.",
+                "If this cluster is no copy, or its original is gone for good, run `shardforge adopt`.");
+        }
+
         HealthProblem Problem(string text, string remedy) => HealthProblem.Degraded(HealthProblemKinds.ColdStorage, node, text, remedy);
     }
 
@@ -262,7 +269,7 @@ internal sealed class ColdUpkeep(NodeCore core, OpenReplicas replicas, IObjectSt
             DateTimeOffset now = core.Config.TimeProvider.GetUtcNow();
             TableFile? table = _options.BringBack ? tables.FindCold()
                 : now - DateTimeOffset.MinValue > _options.After ? tables.FindOld(now - _options.After) : null;
-            if (table is null)
+            if (table is null || (!_options.BringBack && core.Ownership.Since is null))
                 return false;
             if (_options.BringBack && !core.Disks.HasRoomFor(core.Disks.Find(replica.Replica) ?? core.Disks.Home, table.Bytes))
                 throw new IOException($"The disk has no room for the cold data of shard {replica.Shard.Value}.");

@@ -26,6 +26,7 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
     // A refusal comes on any thread, and no later write may replace it.
     private readonly Lock _writing = new();
     private volatile DirectoryRun[] _stored = [];
+    private DirectoryRun[] _own = [];
     private string? _refusal;
     private DurableLogEnd _told;
     private HashSet<PeerConnection> _toldClients = [];
@@ -36,6 +37,11 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
 
     /// <inheritdoc cref="MetadataOptions.EarlierRefusal"/>
     public ConfigurationException? EarlierRefusal { get; private set; }
+
+    /// <summary>What an earlier run has given to <see cref="TryWriteNote"/>, or null.</summary>
+    public string? Note { get; private set; }
+
+    private RunFile OwnRuns => new(core.Location.Files, Path.Combine(core.Directory.Path, "own-runs"));
 
     private string PeerRunsPath => Path.Combine(core.Directory.Path, "peer-runs");
 
@@ -49,18 +55,21 @@ internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : I
         Array.ForEach(_stored, policy.Recall);
         EarlierRefusal = _refusal is null ? null : new(nameof(ShardForgeConfig.DataDirectory),
             $"{_refusal} This refusal is from an earlier start, and holds until {PeerRunsPath} is deleted.");
-        RunFile own = new(core.Location.Files, Path.Combine(core.Directory.Path, "own-runs"));
+        (_own, Note) = OwnRuns.Read();
         DirectoryRun current = new(core.Directory.Identity.InstanceId, (ulong)core.Directory.Identity.OpenCount, core.Directory.Run, 0);
         ulong lastKept = (state?.FindNode(core.NodeId)?.OpenCounter ?? 0) + UnregisteredRunsMax;
         DirectoryRun[] earlier =
         [
-            .. own.Read().Runs.Where(run => run.InstanceId == current.InstanceId && run.OpenCounter <= lastKept)
+            .. _own.Where(run => run.InstanceId == current.InstanceId && run.OpenCounter <= lastKept)
                 .Select(run => run.LogEnd > 0 ? run : run with { LogEnd = (ulong)core.Directory.Log.DurablePosition })
                 .TakeLast(HandshakeHello.EarlierRunsMax),
         ];
-        own.TryWrite([.. earlier, current]);
+        OwnRuns.TryWrite(_own = [.. earlier, current], Note);
         EarlierRuns = state?.FeatureLevel >= FeatureLevels.LogEnds ? earlier : [];
     }
+
+    /// <summary>Leaves a text for the next runs. It blocks, and returns false if the disk is full or fails.</summary>
+    public bool TryWriteNote(string note) => OwnRuns.TryWrite(_own, note);
 
     /// <inheritdoc cref="MetadataOptions.RememberRefusal"/>
     public void RememberRefusal(string message)

@@ -6,11 +6,12 @@ namespace ShardForge.Node.Membership;
 
 /// <summary>A file with runs of data directories: <c>own-runs</c> or <c>peer-runs</c> (R38).</summary>
 /// <remarks><code>
-/// content | count | instance id 16 | open counter | run | log end | ... | refusal        a <see cref="MetadataFile"/>
+/// content | count | instance id 16 | open counter | run | log end | ... | text           a <see cref="MetadataFile"/>
 /// </code>
 /// It is overwritten without an fsync. A file that is torn, outdated or missing can let an old copy pass, but refuses no sound node.
 /// <para>A directory's runs stand from the oldest on, and the last one counts for a handshake.</para>
-/// <para>Only the <c>peer-runs</c> of an old copy ends with a refusal, which is fsynced. Version 0.5 does not read that far.</para>
+/// <para>A file with a text is fsynced. The <c>peer-runs</c> of an old copy ends with its refusal, which 0.5 ignores, and <c>own-runs</c>
+/// with the note of <see cref="Ownership"/>, which 0.6 drops.</para>
 /// </remarks>
 internal sealed class RunFile(IFileSystem files, string path)
 {
@@ -32,7 +33,7 @@ internal sealed class RunFile(IFileSystem files, string path)
         return runs;
     }
 
-    public (DirectoryRun[] Runs, string? Refusal) Read()
+    public (DirectoryRun[] Runs, string? Text) Read()
     {
         try
         {
@@ -47,15 +48,15 @@ internal sealed class RunFile(IFileSystem files, string path)
     }
 
     /// <returns>False if the disk is full or fails, which is a health problem of its own.</returns>
-    public bool TryWrite(DirectoryRun[] runs, string? refusal = null)
+    public bool TryWrite(DirectoryRun[] runs, string? text = null)
     {
         MetadataWriter content = Encode(runs);
-        if (refusal is not null)
-            content.Text(refusal);
+        if (text is not null)
+            content.Text(text);
         try
         {
             MetadataFile.Overwrite(files, path, Magic, content.Written);
-            if (refusal is not null)
+            if (text is not null)
             {
                 using IFile file = files.Open(path, FileOpenMode.ReadWrite);
                 file.Flush();

@@ -139,6 +139,7 @@ internal sealed class NodeMonitor
             Gateways = _core.Gateways.GetOwnAddresses(),
             BadLinks = _links.BadLinks,
             Advice = Own.Advice,
+            OwnedSince = _core.Ownership.Since,
             IsCold = !WarmUp.OfProcess.IsWarm,
             Work = new NodeWork(_load.CpuUsage ?? 0, isDiskLow, _load.Shards) { LacksRoomToSplit = _lacksRoomToSplit },
         };

@@ -133,6 +133,8 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
             new Known(report, round, report is null ? 1 : 0));
         if (known.Report?.Gateways is { } gateways)
             core.Gateways.Learn(node, gateways);
+        if (report?.OwnedSince is { } since)
+            core.Ownership.Extend(since);
         if (report?.Leads.Contains(ShardId.Metadata.Value) == true)
             core.Metadata.NoteLeader(node);
     }

@@ -62,6 +62,11 @@ internal static class ActionCommands
         return new Command("node", "Drains and removes nodes.") { Drain(host), remove };
     }
 
+    public static Command Adopt(ToolHost host) => host.RunOnNode(
+        new("adopt", "Lets the cluster delete the cold objects and backups of its earlier runs. Never run it on a copy of a cluster.",
+            "shardforge adopt --data /var/lib/orders"),
+        static async (session, admin, token) => await TellAsync(session, await admin.AdoptAsync(token)));
+
     public static Command Upgrade(ToolHost host)
     {
         Option<bool> dryRun = DryRunOption();
