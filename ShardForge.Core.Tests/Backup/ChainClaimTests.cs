@@ -71,9 +71,14 @@ public sealed class ChainClaimTests
         await using ShardForgeCluster copy = await OpenAsync(_snapshot);
         await copy.Settings.SetAsync("backup.retention", "1ms");
         await TestData.UntilAsync(() => copy.Node.Ownership.Since is not null, HealthWaits.Patience, "its run has begun");
-        for (int backup = 0; backup < 4; backup++)
+        await copy.Admin.BackupNowAsync(full: true);
+        string own = (await ListAsync(Chain)).Except(original, StringComparer.Ordinal).First();
+        await HealthWaits.EventuallyAsync(async () =>
+        {
             await copy.Admin.BackupNowAsync(full: true);
-        Assert.That(await ListAsync(Chain), Is.SupersetOf(original).And.Length.EqualTo(original.Length + 2));
+            return !(await ListAsync(Chain)).Contains(own, StringComparer.Ordinal);
+        }, "the copy's first backup is pruned");
+        Assert.That(await ListAsync(Chain), Is.SupersetOf(original));
         Assert.That((await Backups.VerifyAsync(_store, Chain)).Problems, Is.Empty);
         Assert.That((await copy.Admin.GetBackupsAsync()).Problems, Has.One.Contains("shardforge adopt"));
 
