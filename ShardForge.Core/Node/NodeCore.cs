@@ -62,7 +62,7 @@ internal sealed class NodeCore
         Config = Memory.Config;
         Live = new LiveSettings(config);
         _environment = environment;
-        Ownership = new Ownership(this);
+        Ownership = new StoreOwnership(this);
         Loggers = GuardedLoggers.Of(config.LoggerFactory);
         Logger = Loggers.CreateLogger("ShardForge.Node");
         Audit = new AuditLog(Loggers, config.NodeId, environment.Timers);
@@ -149,7 +149,7 @@ internal sealed class NodeCore
     /// <summary>The store for cold SSTables, or null if the node has no cold storage.</summary>
     public IObjectStore? ColdStore { get; private set; }
 
-    public Ownership Ownership { get; }
+    public StoreOwnership Ownership { get; }
 
     /// <summary>Equal for two runs only if they have the same directory, and its volume has stayed attached in between.</summary>
     public string Mount =>

@@ -202,7 +202,7 @@ internal sealed class NodeRuntime
 
     public IdleShardMaintenance IdleShardMaintenance => _quiet;
 
-    public Ownership Ownership => _core.Ownership;
+    public StoreOwnership Ownership => _core.Ownership;
 
     /// <summary>The loops of cold storage, or null if the node has none.</summary>
     public ColdUpkeep? Cold { get; private set; }

@@ -15,7 +15,7 @@ namespace ShardForge.Node.Cold;
 /// directory moves on: at the start, before and after uploads, every hour, and at a graceful stop. A running node also writes a new one
 /// when its marker is gone.</para>
 /// <para>A snapshot of a stopped original sees no other marker. So an object's name begins with the timestamp from which its writer owned
-/// the store, unless that is 0, and a run deletes only the objects that its <see cref="Ownership"/> covers.</para>
+/// the store, unless that is 0, and a run deletes only the objects that its <see cref="StoreOwnership"/> covers.</para>
 /// <para>Uploads run in the same loop, so an object without a stub is never about to get one. A stub that moves between directories can
 /// escape one scan, but a deletion needs every scan of a day to miss it, or two in a row during a purge.</para>
 /// </remarks>

@@ -11,7 +11,7 @@ namespace ShardForge.Node.Membership;
 /// It is overwritten without an fsync. A file that is torn, outdated or missing can let an old copy pass, but refuses no sound node.
 /// <para>A directory's runs stand from the oldest on, and the last one counts for a handshake.</para>
 /// <para>A file with a text is fsynced. The <c>peer-runs</c> of an old copy ends with its refusal, which 0.5 ignores, and <c>own-runs</c>
-/// with the note of <see cref="Ownership"/>, which 0.6 drops.</para>
+/// with the note of <see cref="StoreOwnership"/>, which 0.6 drops.</para>
 /// </remarks>
 internal sealed class RunFile(IFileSystem files, string path)
 {

@@ -18,7 +18,7 @@ namespace ShardForge.Node;
 /// </code>
 /// The note in <c>own-runs</c> is the text <c>MOUNT TIMESTAMP</c>. Thread-safe.
 /// </remarks>
-internal sealed class Ownership(NodeCore core)
+internal sealed class StoreOwnership(NodeCore core)
 {
     private const ulong Unknown = ulong.MaxValue;
 
