@@ -1,5 +1,8 @@
 using System.Diagnostics;
 using ShardForge.Backup;
+using ShardForge.Common;
+using ShardForge.Node;
+using ShardForge.Testing;
 using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Cold;
 using static ShardForge.Tests.Cold.ColdData;
@@ -27,12 +30,12 @@ public sealed class KilledColdNodeTests
     /// <returns>False if the work had ended before the step.</returns>
     private static async Task<bool> KillAsync(ColdWork work, int step)
     {
-        using TempFolder folder = new(), objects = new();
+        using TempFolder folder = new(), objects = new(), lost = new();
         FlakyStore store = new(new FolderObjectStore(objects));
         SkippingTime time = new();
         ShardForgeConfig config = ConfigOf(folder, store) with { TimeProvider = time };
         config = config with { ColdStorage = config.ColdStorage! with { After = TimeSpan.FromHours(1) } };
-        await using (ShardForgeCluster first = await OpenAsync(config))
+        await using (ShardForgeCluster first = await OpenAsync(config, Wrapped()))
         {
             await first.FillAsync(Keys);
             await first.CompactAsync();
@@ -46,7 +49,7 @@ public sealed class KilledColdNodeTests
         Assert.That(end, Is.Not.Null, string.Join('\n', lines));
 
         time.Skip(1_000 * SecondsPerDay);
-        await using ShardForgeCluster db = await OpenAsync(config);
+        await using ShardForgeCluster db = await OpenAsync(config, Wrapped());
         await db.CheckAsync(Keys);
         await db.AgeAsync(time, store);
         Assert.That((await store.NamesAsync()).Except(db.NamedObjects()), Has.One.Items.And.All.Contain("/owner-"));
@@ -58,6 +61,9 @@ public sealed class KilledColdNodeTests
         }
 
         return end != "done .";
+
+        // The killed process wraps its files too. On bare ones, the directory would have another place, and look like a copy (R268).
+        NodeEnvironment Wrapped() => Quick with { FileSystem = new FaultyFileSystem(PhysicalFileSystem.Instance, lost, flushInner: false) };
     }
 
     private static async Task<string[]> RunAsync(params string[] arguments)
