@@ -96,9 +96,12 @@ internal static class ColdStart
     private static async Task<(string, HashSet<string>)?> FindRivalAsync(
         IObjectStore store, DataLocation location, string prefix, CancellationToken cancellationToken)
     {
+        HashSet<string> markers = await ListAsync($"{prefix}{ColdSweep.MarkerStem}").ConfigureAwait(false);
+
+        // A killed run may have renamed the ledger without an fsync, and a start relies only on durable files.
+        location.Files.FlushDirectory(location.Path);
         ColdLedger ledger = new(location.Files, location.Path);
         ledger.Load();
-        HashSet<string> markers = await ListAsync($"{prefix}{ColdSweep.MarkerStem}").ConfigureAwait(false);
         return markers.Except(ledger.Markers, StringComparer.Ordinal).FirstOrDefault() is { } marker
             ? (marker, await ListAsync(prefix).ConfigureAwait(false)) : null;
 
