@@ -89,6 +89,27 @@ public sealed class ChainClaimTests
     }
 
     [Test]
+    public async Task R268_A_rebooted_node_prunes_by_its_retention_without_a_command()
+    {
+        await using (ShardForgeCluster before = await OpenScheduledAsync())
+        {
+            await before.Settings.SetAsync("backup.retention", "1ms");
+            await before.Admin.BackupNowAsync(full: true);
+        }
+
+        CopyVolume(s_path);
+        string[] earlier = await ListAsync(Chain);
+
+        await using ShardForgeCluster rebooted = await OpenAsync(_snapshot);
+        await HealthWaits.EventuallyAsync(async () =>
+        {
+            await rebooted.Admin.BackupNowAsync(full: true);
+            return !(await ListAsync(Chain)).Intersect(earlier, StringComparer.Ordinal).Any();
+        }, "the backups from before the reboot are pruned");
+        Assert.That((await rebooted.Admin.GetBackupsAsync()).Problems, Is.Empty);
+    }
+
+    [Test]
     public async Task R268_A_node_goes_on_with_its_chain_after_a_crash()
     {
         await using (await OpenScheduledAsync())

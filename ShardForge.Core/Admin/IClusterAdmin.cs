@@ -185,7 +185,10 @@ public interface IClusterAdmin
     /// Declares that this cluster is no copy of one that is still needed, so that it may delete the cold objects and scheduled backups of
     /// its earlier runs. Never call it on a volume snapshot whose original you keep.
     /// </summary>
-    /// <remarks>After all storage nodes have been rebooted or moved at once, the cluster keeps those until this call.</remarks>
+    /// <remarks>
+    /// After all storage nodes have been rebooted or moved at once, the cluster keeps such cold objects until this call, and applies no
+    /// shorter retention to such backups.
+    /// </remarks>
     /// <param name="cancellationToken">Cancels the wait; the call may still take effect.</param>
     Task<AdminAction> AdoptAsync(CancellationToken cancellationToken = default);
 

@@ -30,9 +30,9 @@ internal sealed class Machine(World world, string name, Host host, Dice dice)
     /// <summary>Whether the node is knowingly run as a cluster of its own, and so gets no clients.</summary>
     public bool IsStranger { get; set; }
 
-    /// <summary>The running process, or null.</summary>
     public int PowerCuts { get; private set; }
 
+    /// <summary>The running process, or null.</summary>
     public NodeProcess? Node { get; private set; }
 
     public void Start()

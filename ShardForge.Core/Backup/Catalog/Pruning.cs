@@ -21,8 +21,11 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
     // The full backups that the caller's key cannot decrypt.
     private readonly HashSet<string> _locked = new(StringComparer.Ordinal);
 
-    /// <summary>Backups from before this timestamp stay, because they may be those of the cluster's original (R268).</summary>
+    /// <summary>Backups from before this timestamp may be those of the cluster's original (R268).</summary>
     public ulong OwnedSince { get; init; }
+
+    /// <summary>The original's retention. Its backups leave only if that has expired them too.</summary>
+    public TimeSpan? InheritedKeepFor { get; init; }
 
     /// <summary>The timestamp of the newest backup that has stayed only for <see cref="OwnedSince"/>, or null.</summary>
     public ulong? Withheld { get; private set; }
@@ -37,8 +40,9 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         if (!retention.Force && !state.Backups.Any(IsSoundFull))
             await RefuseAsync(state, cancellationToken).ConfigureAwait(false);
         List<BackupManifest> expired = Choose(state.Backups);
-        Withheld = expired.Where(backup => backup.Timestamp < OwnedSince).Max(static backup => (ulong?)backup.Timestamp);
-        List<string> leaving = [.. expired.Where(backup => backup.Timestamp >= OwnedSince).Select(static backup => backup.Name)];
+        BackupManifest[] withheld = [.. expired.Except(Choose(state.Backups, InheritedKeepFor)).Where(each => each.Timestamp < OwnedSince)];
+        Withheld = withheld.Max(static backup => (ulong?)backup.Timestamp);
+        List<string> leaving = [.. expired.Except(withheld).Select(static backup => backup.Name)];
         if (retention.Force)
             leaving.AddRange(state.Readable.Corrupt.Select(static backup => backup.Name));
 
@@ -112,7 +116,7 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
     /// <remarks>
     /// Ages count from the newest backup, not from now, so that a stopped schedule or a wrong clock cannot expire all backups.
     /// </remarks>
-    public List<BackupManifest> Choose(IReadOnlyList<BackupManifest> backups)
+    public List<BackupManifest> Choose(IReadOnlyList<BackupManifest> backups, TimeSpan? keepFor = null)
     {
         List<List<BackupManifest>> groups = ReadableChain.GroupsOf(backups).FindAll(group => IsSoundFull(group[0]));
         if (groups.Count == 0)
@@ -120,7 +124,7 @@ internal sealed class Pruning(BackupCatalog catalog, string chain, BackupRetenti
         int kept = groups.Count;
         if (retention.KeepCount is { } count)
             kept = Math.Min(kept, count);
-        if (retention.KeepFor is { } age)
+        if ((keepFor ?? retention.KeepFor) is { } age)
         {
             // The oldest group needed has the last full backup from before the recovery window. If there is none, all groups are needed.
             DateTimeOffset oldest = new Timestamp(backups.Max(static backup => backup.Timestamp)).Time - age;

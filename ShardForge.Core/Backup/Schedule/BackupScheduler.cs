@@ -27,6 +27,9 @@ internal sealed partial class BackupScheduler(
     private const string CopyRemedy = "If this cluster is a copy of another one, set backup.store to none, or choose another backup.chain. "
         + "Otherwise run `shardforge backup now --full`.";
 
+    // The longest retention that can be set.
+    private static readonly TimeSpan s_forEver = TimeSpan.FromDays(36_500);
+
     private static readonly TimeSpan s_round = TimeSpan.FromSeconds(5), s_retryPause = TimeSpan.FromMinutes(1);
     private static readonly TimeSpan s_releaseLimit = TimeSpan.FromSeconds(2);
 
@@ -199,7 +202,7 @@ internal sealed partial class BackupScheduler(
         if (current.Retention is not null && record.Withheld < OwnedSince())
         {
             problems.Add(HealthProblem.Degraded(HealthProblemKinds.TaskFailing, node: null,
-                $"Expired backups of earlier runs and the archive after them stay in '{current.Store}', because the cluster cannot tell "
+                $"The backups of earlier runs stay in '{current.Store}' for their earlier retention, because the cluster cannot tell "
                 + "its last start from that of a volume snapshot, whose original would need them.",
                 "If this cluster is no copy, or its original is gone for good, run `shardforge adopt`."));
         }
@@ -376,8 +379,10 @@ internal sealed partial class BackupScheduler(
         _failure = null;
         LogMade(logger, made.Name, current.Store!, made.Keys);
         DateTimeOffset at = made.Timestamp.Time;
+        TimeSpan kept = current.Retention ?? s_forEver;
         await RecordAsync(current, before => before with
         {
+            OwnersRetention = OwnedSince() > 0 && before.OwnersRetention > kept ? before.OwnersRetention : kept,
             BegunOn = null,
             FailedOn = null,
             CancelledAt = null,
@@ -401,7 +406,11 @@ internal sealed partial class BackupScheduler(
                 != ChainStanding.Owner)
                 return;
             BackupRetention policy = new() { KeepFor = retention, Encryption = store.Encryption };
-            Pruning pruning = new(new(store.Objects), record.Target, policy, TimeProvider.System) { OwnedSince = OwnedSince() };
+            Pruning pruning = new(new(store.Objects), record.Target, policy, TimeProvider.System)
+            {
+                OwnedSince = OwnedSince(),
+                InheritedKeepFor = record.OwnersRetention,
+            };
             await pruning.RunAsync(cancellationToken).ConfigureAwait(false);
             await RecordAsync(current, before => before with { LastPruned = at, Withheld = pruning.Withheld }, cancellationToken)
                 .ConfigureAwait(false);

@@ -44,7 +44,7 @@ internal sealed record ChainHolding(string? Held, string Next, int Objections, D
 /// <code>
 /// the original has written claim 8     the copy does not know its token, and has lost
 /// the original is running, but idle    the copy writes claim 8 and waits; the original sees it, and objects with claim 9
-/// the original is stopped              the copy gets the chain, but prunes only its own backups; the original has lost if it returns
+/// the original is stopped              the copy gets the chain, but keeps the original's retention; the original has lost if it returns
 /// </code>
 /// Only a node that has owned the chain since before the other claim may object, because no snapshot has that memory.
 /// </remarks>

@@ -21,6 +21,9 @@ internal sealed record ScheduleRecord(string Store, string Chain, DateTimeOffset
 
     public DateTimeOffset? LastPruned { get; init; }
 
+    /// <summary>The longest retention of any backup since the cluster last owned the whole chain, which a copy cannot shorten.</summary>
+    public TimeSpan? OwnersRetention { get; init; }
+
     /// <summary>The timestamp of the newest backup that the last pruning has kept because the cluster did not own it, or null.</summary>
     public ulong? Withheld { get; init; }
 
