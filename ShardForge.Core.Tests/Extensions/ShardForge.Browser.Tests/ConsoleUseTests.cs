@@ -68,6 +68,17 @@ public sealed class ConsoleUseTests
     }
 
     [Test]
+    public async Task An_empty_default_database_links_to_the_others()
+    {
+        await ConsoleHost.RunAsync(_node, "create database shop");
+        await _browser.GoAsync("Data");
+        await _browser.SeeAsync(".empty", "Open shop.");
+        await Page.Locator(".empty a").ClickAsync();
+        await _browser.SeeAsync(".empty", "The database has no tables.");
+        Assert.That(await Page.GetByLabel("Database").InputValueAsync(), Is.EqualTo("shop"));
+    }
+
+    [Test]
     public async Task The_overview_counts_more_slow_statements_than_are_kept()
     {
         await ConsoleHost.RunAsync(_node, $"set log_min_duration_statement = 0; {string.Concat(Enumerable.Repeat("select 1;", 1_500))}");

@@ -18,7 +18,16 @@ function chooser(answer, { database = '', tab }) {
       [...options].map(([value, name]) => h('option', { value, selected: value === database }, name))));
 }
 
-const tables = (answer, choices) => [
+// The page opens on the default database, which is empty if the application names one of its own.
+function noTables(databases, { database }) {
+  const others = database ? [] : (databases?.value ?? []).slice(1).map(each => each.name).filter(name => !/^template[01]$/.test(name));
+  if (others.length === 0) return 'The database has no tables.';
+  return ['The default database has no tables. Open ',
+    others.slice(0, 5).map((name, i) => [i > 0 && ', ', h('a', { href: link({ database: name }) }, name)]),
+    others.length > 5 ? ', or choose another one.' : '.'];
+}
+
+const tables = ({ tables: answer, databases }, choices) => [
   answer?.value && h('div.stats', stat('Tables', count(answer.value.tables), `in ${plural(answer.value.schemas, 'schema')}`),
     stat('Indexes', count(answer.value.indexes), 'with primary keys'), stat('Size', bytes(answer.value.bytes), 'estimate for one replica')),
   card('Tables',
@@ -35,7 +44,7 @@ const tables = (answer, choices) => [
         { title: 'Columns', kind: 'num', cell: row => count(row.columns) },
         { title: 'Indexes', kind: 'num', cell: row => count(row.indexes) },
         size('Size with indexes', row => row.bytes),
-      ], page.rows, { none: page.tables > 0 ? 'No table matches.' : 'The database has no tables.' }),
+      ], page.rows, { none: page.tables > 0 ? 'No table matches.' : noTables(databases, choices) }),
       pager(Number(choices.skip) || 0, 50, page.matches, skip => choose({ skip })),
     ])),
 ];
@@ -89,6 +98,6 @@ export default {
     h('div.toolbar', { key: 'views' }, tabs({ tables: 'Tables', keys: 'Keys', editor: 'SQL editor' }, { database: choices.database }),
       choices.tab !== 'keys' && chooser(answers.databases, choices)),
     choices.tab === 'editor' ? editor() : choices.tab === 'keys' ? keys(answers.keys, choices)
-      : choices.table ? definition(answers.table, choices) : tables(answers.tables, choices),
+      : choices.table ? definition(answers.table, choices) : tables(answers, choices),
   ],
 };
