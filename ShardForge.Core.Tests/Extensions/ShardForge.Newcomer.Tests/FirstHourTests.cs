@@ -86,6 +86,22 @@ public sealed partial class FirstHourTests
     }
 
     [Test]
+    public async Task Without_its_node_the_template_creates_its_database_on_a_server()
+    {
+        await FollowAsync(Read("docs/installing", "install-the-command-line-tool").Take(1));
+        await CreateFromTemplateAsync();
+        await _terminal.RunAsync($"""
+            shardforge serve --data served --trust-local --postgres 127.0.0.1:{_ports}5 --http 127.0.0.1:0 > serve.log 2>&1 &
+            until grep -q Console: serve.log; do sleep 1; done
+            dotnet run --project Notes --no-build -- --ShardForge:Enabled=false \
+                "--ConnectionStrings:app=Host=127.0.0.1;Port={_ports}5;Username=shardforge;Database=app" > single.log 2>&1 &
+            while kill -0 $! && ! curl -fs http://127.0.0.1:{_ports}0/ready; do sleep 1; done
+            """);
+        Assert.That(await _terminal.RunAsync($"curl -fs http://127.0.0.1:{_ports}0/notes"), Is.EqualTo("[]"));
+        Assert.That(await _terminal.RunAsync("shardforge sql --data served --database app 'table \"Notes\"'"), Does.Contain("Text"));
+    }
+
+    [Test]
     public async Task The_first_program_runs_and_grows_into_the_key_value_tutorial_and_its_tests()
     {
         await FollowAsync(Read("index", "in-an-application"));

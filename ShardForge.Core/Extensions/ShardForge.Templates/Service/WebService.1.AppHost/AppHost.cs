@@ -9,7 +9,7 @@ builder.AddDotnetProject("web", "../WebService.1/WebService.1.csproj")
     .WithHttpHealthCheck("/ready")
     .WithShardForgeConsole();
 
-// A worker that calls builder.AddShardForge("app") gets the same database as a client node:
+// A worker that references the package ShardForge.Core and calls builder.AddShardForge("app") is a client node on the same database:
 // builder.AddDotnetProject("worker", "../Worker/Worker.csproj").WithReference(database).WaitFor(database);
 
 await builder.Build().RunAsync();

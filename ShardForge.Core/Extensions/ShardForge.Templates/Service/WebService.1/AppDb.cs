@@ -3,6 +3,8 @@ using Microsoft.AspNetCore.DataProtection.EntityFrameworkCore;
 using Microsoft.AspNetCore.Identity;
 using Microsoft.AspNetCore.Identity.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore;
+using Microsoft.EntityFrameworkCore.Infrastructure;
+using Microsoft.EntityFrameworkCore.Storage;
 
 namespace WebService._1;
 
@@ -25,6 +27,12 @@ public sealed class AppDb(DbContextOptions<AppDb> options) : IdentityUserContext
         await using AsyncServiceScope scope = services.CreateAsyncScope();
         AppDb db = scope.ServiceProvider.GetRequiredService<AppDb>();
         db.Database.SetCommandTimeout(TimeSpan.FromMinutes(10));
+
+        // The lock needs the database. A node creates it at the first connection, but a PostgreSQL server does not.
+        IRelationalDatabaseCreator creator = db.GetService<IRelationalDatabaseCreator>();
+        if (!await creator.ExistsAsync())
+            await creator.CreateAsync();
+
         await db.Database.OpenConnectionAsync();
         await db.Database.ExecuteSqlRawAsync("select pg_advisory_lock(1)");
         await db.Database.MigrateAsync();
