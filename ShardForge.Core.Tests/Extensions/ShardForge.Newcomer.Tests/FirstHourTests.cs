@@ -98,7 +98,8 @@ public sealed partial class FirstHourTests
             while kill -0 $! && ! curl -fs http://127.0.0.1:{_ports}0/ready; do sleep 1; done
             """);
         Assert.That(await _terminal.RunAsync($"curl -fs http://127.0.0.1:{_ports}0/notes"), Is.EqualTo("[]"));
-        Assert.That(await _terminal.RunAsync("shardforge sql --data served --database app 'table \"Notes\"'"), Does.Contain("Text"));
+        Assert.That(
+            await _terminal.RunAsync("shardforge sql --data served --database app 'select count(*) from \"Notes\"'"), Is.EqualTo("0"));
     }
 
     [Test]
