@@ -361,7 +361,6 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
         PingRequest => _leadership.PingAsync(cancellationToken),
         ChangesRequest changes => _feed.ChangesAsync(changes, call.Epoch, cancellationToken),
         WatchRequest watch => _feed.WatchAsync(watch, call.Epoch, cancellationToken),
-        _ => throw new ArgumentException($"A request of type {call.Request.GetType().Name} cannot be executed by a shard.", nameof(call)),
     };
 
     // ---- the log

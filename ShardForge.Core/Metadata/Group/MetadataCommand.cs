@@ -39,7 +39,7 @@ namespace ShardForge.Metadata.Group;
 /// unknown kind or version stops the replica (R42). Commands are idempotent, so they can be retried after an unknown outcome.
 /// <para>Every kind has only version 1.</para>
 /// </remarks>
-internal abstract record MetadataCommand
+internal closed record MetadataCommand
 {
     private const byte CommandVersion = 1;
 

@@ -48,60 +48,36 @@ internal sealed partial record MetadataImage(LogIndex AppliedIndex, Term Applied
     /// <summary>Returns the image after a command. The function is deterministic, so every replica gets the same result.</summary>
     public MetadataImage Apply(MetadataCommand command, out MetadataOutcome outcome)
     {
-        switch (command)
+        outcome = command is BeginLockLeaseCommand lease && lease.IfVersion != Leases.Version ? MetadataOutcome.Outdated
+            : MetadataOutcome.Ok;
+        return command switch
         {
-            case OracleWindowCommand window:
-                outcome = MetadataOutcome.Ok;
-                return this with { OracleWindow = Timestamp.Later(OracleWindow, window.UpperEnd) };
-            case BeginLockLeaseCommand begin:
-                outcome = begin.IfVersion == Leases.Version ? MetadataOutcome.Ok : MetadataOutcome.Outdated;
-                return outcome == MetadataOutcome.Ok ? this with { Leases = Leases.Begin(begin.NodeId, begin.Run) } : this;
-            case EndLockLeaseCommand end:
-                outcome = MetadataOutcome.Ok;
-                return this with { Leases = Leases.End(end.Number) };
-            case RegisterNodeCommand register:
-                return Changed(Register(register, out outcome));
-            case RaiseFeatureLevelCommand raise:
-                return Changed(Raise(raise, out outcome));
-            case RemoveNodeCommand remove:
-                return Changed(Remove(remove, out outcome));
-            case ReplaceNodeCommand replace:
-                return Changed(Replace(replace, out outcome));
-            case LeaveNodeCommand leave:
-                return Changed(Leave(leave, out outcome));
-            case AddReplicaCommand add:
-                return Changed(Add(add, out outcome));
-            case RemoveReplicaCommand remove:
-                return Changed(Remove(remove, out outcome));
-            case EndChangeCommand end:
-                return Changed(End(end, out outcome));
-            case EndAddCommand end:
-                return Changed(End(end, out outcome));
-            case LogEndCommand end:
-                return Changed(NoteLogEnd(end, out outcome));
-            case CancelAddCommand cancel:
-                return Changed(Cancel(cancel, out outcome));
-            case PreferLeaderCommand prefer:
-                return Changed(Prefer(prefer, out outcome));
-            case ReleaseShardCommand release:
-                return Changed(Release(release, out outcome));
-            case SplitShardCommand split:
-                return Changed(Split(split, out outcome));
-            case EndSplitCommand end:
-                return Changed(End(end, out outcome));
-            case SetHoldCommand set:
-                return Changed(Set(set, out outcome));
-            case DropHoldCommand drop:
-                return Changed(Drop(drop, out outcome));
-            case DeploymentCommand deployment:
-                return Changed(deployment.Apply(State, out outcome));
-            case LabelNodeCommand label:
-                return Changed(Label(label, out outcome));
-            case SetSettingCommand set:
-                return Changed(State.ChangedSettings.With(set, out outcome) is { } table ? State with { ChangedSettings = table } : null);
-            default:
-                throw new InvalidOperationException($"No rule for {command.GetType().Name}.");
-        }
+            OracleWindowCommand window => this with { OracleWindow = Timestamp.Later(OracleWindow, window.UpperEnd) },
+            BeginLockLeaseCommand begin => outcome == MetadataOutcome.Ok ? this with { Leases = Leases.Begin(begin.NodeId, begin.Run) }
+                : this,
+            EndLockLeaseCommand end => this with { Leases = Leases.End(end.Number) },
+            RegisterNodeCommand register => Changed(Register(register, out outcome)),
+            RaiseFeatureLevelCommand raise => Changed(Raise(raise, out outcome)),
+            RemoveNodeCommand remove => Changed(Remove(remove, out outcome)),
+            ReplaceNodeCommand replace => Changed(Replace(replace, out outcome)),
+            LeaveNodeCommand leave => Changed(Leave(leave, out outcome)),
+            AddReplicaCommand add => Changed(Add(add, out outcome)),
+            RemoveReplicaCommand remove => Changed(Remove(remove, out outcome)),
+            EndChangeCommand end => Changed(End(end, out outcome)),
+            EndAddCommand end => Changed(End(end, out outcome)),
+            LogEndCommand end => Changed(NoteLogEnd(end, out outcome)),
+            CancelAddCommand cancel => Changed(Cancel(cancel, out outcome)),
+            PreferLeaderCommand prefer => Changed(Prefer(prefer, out outcome)),
+            ReleaseShardCommand release => Changed(Release(release, out outcome)),
+            SplitShardCommand split => Changed(Split(split, out outcome)),
+            EndSplitCommand end => Changed(End(end, out outcome)),
+            SetHoldCommand set => Changed(Set(set, out outcome)),
+            DropHoldCommand drop => Changed(Drop(drop, out outcome)),
+            DeploymentCommand deployment => Changed(deployment.Apply(State, out outcome)),
+            LabelNodeCommand label => Changed(Label(label, out outcome)),
+            SetSettingCommand set =>
+                Changed(State.ChangedSettings.With(set, out outcome) is { } table ? State with { ChangedSettings = table } : null),
+        };
     }
 
     private MetadataImage Changed(ClusterState? changed) =>

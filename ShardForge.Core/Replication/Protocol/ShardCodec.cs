@@ -1,6 +1,7 @@
 using System.Buffers;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Replication.Staging;
+using ShardForge.Replication.Writes;
 
 namespace ShardForge.Replication.Protocol;
 
@@ -96,7 +97,7 @@ internal static class ShardCodec
             AdmissionRequest => Kind.Admission,
             ChangesRequest => Kind.Changes,
             WatchRequest => Kind.Watch,
-            _ => throw new ArgumentException($"A request of type {request.GetType().Name} has no encoding.", nameof(call)),
+            ResumedWrite => throw new ArgumentException("A resumed write stays on its node.", nameof(call)),
         }));
         writer.Int32(call.Shard.Value);
         writer.UInt64(call.Epoch.Value);

@@ -10,7 +10,7 @@ using ShardForge.Replication.Staging;
 namespace ShardForge.Replication.Protocol;
 
 /// <summary>The base of all requests to a shard's leader. The shard's address travels separately, in a <see cref="ShardCall"/>.</summary>
-internal abstract record ShardRequest
+internal closed record ShardRequest
 {
     /// <summary>
     /// How often the router repeats a validation that conflicts with an undecided staged write, whose rollback may be on its way to the
@@ -26,7 +26,7 @@ internal abstract record ShardRequest
 internal readonly record struct ShardCall(ShardId Shard, Epoch Epoch, ShardRequest Request);
 
 /// <summary>The base of the requests that read, and can therefore be blocked by prewrite locks.</summary>
-internal abstract record ReadRequest : ShardRequest
+internal closed record ReadRequest : ShardRequest
 {
     /// <summary>Transactions whose outcome the reader knows, so that their locks do not block it (R23).</summary>
     public IReadOnlyList<DecidedTransaction> Decided { get; init; } = [];

@@ -95,7 +95,7 @@ internal sealed class PostingMerge
         OneToken one => ListOf(one.Token),
         TokenRange range => ListOf(range),
         TokenGroup all when all.Needed == all.Parts.Length => new AllOf(Array.ConvertAll(all.Parts, Build)),
-        _ => new SomeOf(((TokenGroup)query).Needed, Array.ConvertAll(((TokenGroup)query).Parts, Build)),
+        TokenGroup some => new SomeOf(some.Needed, Array.ConvertAll(some.Parts, Build)),
     };
 
     private PostingList ListOf(TokenRange range)

@@ -5,7 +5,7 @@ namespace ShardForge.Sql.Rows.Inverted;
 
 /// <summary>A condition on the tokens of a row, which holds for at least the rows that satisfy a SQL condition.</summary>
 /// <remarks>For example, <c>name like '%smith%'</c> needs three of the three tokens <c>smi</c>, <c>mit</c> and <c>ith</c>.</remarks>
-internal abstract record TokenQuery
+internal closed record TokenQuery
 {
     /// <summary>Holds for every row, so the index does not help.</summary>
     public static TokenQuery All { get; } = new TokenGroup(0, []);
