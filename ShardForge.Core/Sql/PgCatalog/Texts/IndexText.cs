@@ -16,7 +16,7 @@ internal static class IndexText
         (Table table, TableIndex index) = (entry.Table!, entry.Index!);
         return string.Concat(
             $"CREATE {(index.IsUnique || index.IsDeferrable ? "UNIQUE " : "")}INDEX {Identifiers.Quote(entry.Name)} ON ",
-            entry.Table!.IsPartitioned && !isPretty ? "ONLY " : "",
+            table.IsPartitioned ? "ONLY " : "",
             hidesSchema ? Identifiers.Quote(table.Name) : DefinitionText.NameOf(entry.Owner!),
             OfBody(table, index, isPretty, context, isConstraint: false));
     }
