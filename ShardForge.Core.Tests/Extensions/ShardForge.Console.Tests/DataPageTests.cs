@@ -63,8 +63,10 @@ public sealed class DataPageTests
     public async Task The_DDL_of_a_partitioned_table_and_its_partition_creates_them_again()
     {
         await CreatePartitionsAsync();
+        await ConsoleHost.RunAsync(_node, "create index odd on log (n) where n::text <> ' ON ONLY '");
         string ddl = await ReadAsync();
         Assert.That(ddl, Does.Contain("PARTITION BY RANGE (id)").And.Contain("FOR VALUES FROM (0) TO (10)"));
+        Assert.That(ddl, Does.Contain("odd ON public.log USING").And.Contain("' ON ONLY '"));
         await ConsoleHost.RunAsync(_node, "drop table log");
         await ConsoleHost.RunAsync(_node, ddl);
         Assert.That(await ReadAsync(), Is.EqualTo(ddl));

@@ -44,7 +44,10 @@ internal sealed record TableDefinition(TableOverview Table, string Ddl)
             where attrelid = {oid} and attnum > 0 and not attisdropped order by attnum;
             select 'CONSTRAINT ' || quote_ident(conname) || ' ' || pg_get_constraintdef(oid) from pg_constraint
             where conrelid = {oid} order by contype <> 'p', conname;
-            select replace(pg_get_indexdef(indexrelid), ' ON ONLY ', ' ON ') || ';' from pg_index where indrelid = {oid}
+            select replace(pg_get_indexdef(indexrelid), ' ON ONLY ' || name || ' USING ', ' ON ' || name || ' USING ') || ';'
+            from pg_index, (select quote_ident(nspname) || '.' || quote_ident(relname) as name
+                from pg_class join pg_namespace on pg_namespace.oid = relnamespace where pg_class.oid = {oid}) as own
+            where indrelid = {oid}
                 and indexrelid not in (select conindid from pg_constraint where conrelid = {oid} and contype <> 'f') order by 1;
             select coalesce(' PARTITION BY ' || pg_get_partkeydef({oid}), '');
             select 'ALTER TABLE ' || inhparent::regclass::text || ' ATTACH PARTITION ' || inhrelid::regclass::text
