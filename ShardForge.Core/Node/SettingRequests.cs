@@ -76,7 +76,7 @@ internal sealed class SettingRequests(NodeCore core, Func<CancellationToken, Tas
         if (setting == ClusterSetting.DrainedNodes)
         {
             // A node that was removed while it was drained may stay in the list.
-            string[] nodes = [.. state.Nodes.Select(static node => node.NodeId)];
+            string[] nodes = [.. state.Nodes.Where(static node => !node.IsRemoved).Select(static node => node.NodeId)];
             return SettingText.ParseList(value).Except([.. nodes, .. SettingText.ParseList(Show(setting, state).Value)]).FirstOrDefault()
                 is { } unknown ? $"The cluster has no node '{unknown}'. Its nodes are {string.Join(", ", nodes)}." : null;
         }
