@@ -22,7 +22,7 @@ jobs:
         run: test "$GITHUB_REF_NAME" = "v$(dotnet msbuild ShardForge.Core -getProperty:VersionPrefix)"
       - run: bash .ci/run
       - run: bash .ci/release "$RUNNER_TEMP/release"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: ${{ runner.temp }}/release
@@ -38,7 +38,7 @@ jobs:
     env:
       PUBLISHES: ${{ secrets.NUGET_API_KEY != '' }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release
       - run: sha256sum --check SHA256SUMS
