@@ -1,5 +1,7 @@
+using System.Data.Common;
 using ShardForge.Admin;
 using ShardForge.Testing;
+using ShardForge.Tests.Sql.Wire;
 using static ShardForge.Tests.Cluster.HealthWaits;
 using static ShardForge.Tests.Cluster.TestData;
 
@@ -41,6 +43,29 @@ public sealed class PlacementRuleTests
 
         await UntilServedAsync(() => cluster[0].Settings.ResetAsync("replica.require"));
         await cluster[2].UntilHealthyAsync();
+    }
+
+    [Test]
+    public async Task A_replica_that_has_moved_away_frees_its_memory()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(static node => $"rack={"abc"[node]}");
+        await using (DbConnection session = cluster[2].Sql.OpenConnection())
+            await session.AskAsync("create table t (id serial primary key); insert into t select from generate_series(1, 100)");
+        for (int key = 0; key < 20; key++)
+            await UntilServedAsync(() => cluster[2].PutAsync($"k{key}", "v").AsTask());
+        WeakReference[] moved = WatchReplicas();
+        Assert.That(moved, Is.Not.Empty);
+
+        await UntilServedAsync(() => cluster[0].Settings.SetAsync("replica.forbid", "rack=c"));
+
+        await UntilAsync(() =>
+        {
+            GC.Collect();
+            return !Array.Exists(moved, static part => part.IsAlive);
+        }, Patience, "nothing holds the replicas or their engines");
+
+        WeakReference[] WatchReplicas() =>
+            [.. cluster[2].Node.Replicas.SelectMany(static replica => new WeakReference[] { new(replica), new(replica.Engine) })];
     }
 
     [Test]
