@@ -107,7 +107,8 @@ internal sealed class NodeNumbers
         {
             // A dropped pool's numbers are lost, so only those go that were not used for the longest time.
             KeyValuePair<(uint, long), Entry>[] all = _pools.ToArray();
-            foreach (KeyValuePair<(uint, long), Entry> idle in all.OrderByDescending(static each => each.Value.UsedAt).Skip(PoolsMax - 1))
+            int extra = all.Length - PoolsMax + 1;
+            foreach (KeyValuePair<(uint, long), Entry> idle in all.OrderBy(static each => each.Value.UsedAt).Take(extra))
                 _pools.TryRemove(idle);
         }
 
