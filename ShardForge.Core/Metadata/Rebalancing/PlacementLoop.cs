@@ -70,6 +70,10 @@ internal sealed class PlacementLoop(
             }
 
             TimeSpan pause = s_planInterval * (1 + (seen.MemberCount / NodesPerPlanInterval));
+
+            // While a large cluster moves its shards, each round has news, and planning would fill the CPU of the oracle's node.
+            if (seen.MemberCount / (2 * NodesPerPlanInterval) is > 0 and int size)
+                await Task.Delay(s_planInterval / 2 * size, stop).ConfigureAwait(false);
             await known.NextRoundAsync(seen.Version, pause).ConfigureAwait(false);
         }
     }
