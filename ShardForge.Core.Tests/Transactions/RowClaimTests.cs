@@ -86,7 +86,7 @@ internal sealed class RowClaimTests
             return Grant([new RowLockResult(RowLockOutcome.Absent)]);
         };
         await world.Begin().Rows.TryLockAsync([Item(Row(0x9001, 2))], draw: null, default);
-        Assert.That(world.Sent<RowLockRequest>().Count(), Is.EqualTo(requests));
+        Assert.That(world.Sent<RowLockRequest>(), Has.Count.EqualTo(requests));
     }
 
     [Test]

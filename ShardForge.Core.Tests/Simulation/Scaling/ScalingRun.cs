@@ -26,11 +26,12 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
     private readonly SimulatedNetwork _network = new(dice.Split()) { IsSteady = true };
     private readonly Member[] _leaderOfSlot = new Member[Slot.Count];
     private readonly Queue<Member> _anyNode = new();
+    private Benchmark _benchmark = benchmark;
     private Member[] _nodes = [];
     private Customer[] _customers = [];
     private Dictionary<string, SlotRange> _homes = [];
 
-    private int Scale => benchmark.Nodes * benchmark.CallsOfNode / benchmark.Clients;
+    private int Scale => _benchmark.Nodes * _benchmark.CallsOfNode / _benchmark.Clients;
 
     private ClusterState State => _nodes[0].Db.Node.ClusterState;
 
@@ -62,22 +63,22 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 
     private async Task DirectAsync()
     {
-        _nodes = await Task.WhenAll(Enumerable.Range(0, benchmark.Nodes).Select(OpenAsync));
+        _nodes = await Task.WhenAll(Enumerable.Range(0, _benchmark.Nodes).Select(OpenAsync));
         Report.Phase("start");
         await SettleAsync(QuietSeconds, static _ => { });
         Report.Phase("first placement");
         await CreateAsync();
-        await SettleAsync(benchmark.Settle, PretendLoad);
+        await SettleAsync(_benchmark.Settle, PretendLoad);
         Report.Phase("placement under load");
         Usage[] before = Read();
         await Task.Delay(TimeSpan.FromSeconds(IdleSeconds));
         Usage[] idle = ReadSince(before);
         Report.Phase("idle");
         await MeasureAsync(idle);
-        foreach (Way way in benchmark.Then)
+        foreach (Way way in _benchmark.Then)
         {
-            benchmark = benchmark with { Way = way, Database = $"shop{(int)way}" };
-            _nodes = Array.ConvertAll(_nodes, node => node with { Shop = new(node.Db, benchmark) });
+            _benchmark = _benchmark with { Way = way, Database = $"shop{(int)way}" };
+            _nodes = Array.ConvertAll(_nodes, node => node with { Shop = new(node.Db, _benchmark) });
             await CreateAsync();
             await MeasureAsync(idle);
         }
@@ -87,8 +88,8 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 
     private async Task CreateAsync()
     {
-        _customers = Shop.ChooseCustomers(benchmark, CustomersPerNode);
-        foreach (IGrouping<string, Customer> database in Shop.DatabasesOf(benchmark, _customers))
+        _customers = Shop.ChooseCustomers(_benchmark, CustomersPerNode);
+        foreach (IGrouping<string, Customer> database in Shop.DatabasesOf(_benchmark, _customers))
             await RunAsync(_nodes[0], shop => shop.CreateAsync(database));
         _homes = await CallAsync(_nodes[0].Process, () => Shop.FindHomesAsync(_nodes[0].Db));
         Report.Phase("databases");
@@ -99,9 +100,9 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
         // Periodic work falls into the short measurement by chance, as often as it would in a long one.
         await Task.Delay(dice.Milliseconds(0, 1_000));
         FindLeaders();
-        (int warm, int measured, int done, int turns) = (WarmUpOrders * Scale, benchmark.Orders * Scale, 0, 0);
+        (int warm, int measured, int done, int turns) = (WarmUpOrders * Scale, _benchmark.Orders * Scale, 0, 0);
         (Usage[] before, TimeSpan begun) = (Read(), Scheduler.Now);
-        await Task.WhenAll(Enumerable.Range(0, benchmark.Nodes * benchmark.CallsOfNode).Select(async _ =>
+        await Task.WhenAll(Enumerable.Range(0, _benchmark.Nodes * _benchmark.CallsOfNode).Select(async _ =>
         {
             while (done < warm + measured)
             {
@@ -112,7 +113,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
                     (before, begun) = (Read(), Scheduler.Now);
                 if (done == warm + measured)
                 {
-                    new ScalingReport(benchmark, [.. _nodes.Select(DescribeRoles)], State.Shards.Count)
+                    new ScalingReport(_benchmark, [.. _nodes.Select(DescribeRoles)], State.Shards.Count)
                         .Print(ReadSince(before), measured, Scheduler.Now - begun, idle, IdleSeconds);
                 }
             }
@@ -128,7 +129,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
         ShardForgeConfig config = new()
         {
             NodeId = process.Name,
-            StorageNodes = string.Join(',', Enumerable.Range(0, benchmark.Nodes)
+            StorageNodes = string.Join(',', Enumerable.Range(0, _benchmark.Nodes)
                 .Select(static each => $"n{each + 1}={SimulatedNetwork.AddressOf(new(each), World.PeerPort)}")),
             DataDirectory = SimulatedDisk.DataDirectory,
             ClusterSecret = "the secret of the simulation",
@@ -144,9 +145,9 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
             DiskReserveBytes = 128 << 10,
             ProcessMemoryBytes = 4L << 30,
         };
-        config = benchmark.Shards is { } shards ? config with { ShardCount = shards } : config;
+        config = _benchmark.Shards is { } shards ? config with { ShardCount = shards } : config;
         ShardForgeCluster db = await CallAsync(process, () => ShardForgeCluster.OpenAsync(config, environment, CancellationToken.None));
-        return new(process, db, new(db, benchmark));
+        return new(process, db, new(db, _benchmark));
     }
 
     /// <summary>Repeats a step once a second, until the shards and the oracle have stayed where they are for some seconds.</summary>
@@ -154,7 +155,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
     {
         for (int second = 0, quiet = 0; quiet < quietSeconds; second++)
         {
-            if (second == benchmark.SettleMax)
+            if (second == _benchmark.SettleMax)
             {
                 Report.Phase($"unsettled, with the last move {quiet} s ago,");
                 return;
@@ -186,11 +187,11 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
             node.Process.Cpu!.Pretended += TimeSpan.FromSeconds(SaturatedCpu * work[node.Process.Name] / work.Values.Max());
     }
 
-    private Slot SlotOf(Customer customer) => benchmark.Way == Way.Keys ? customer.Hash : _homes[customer.Database].Place(customer.Hash);
+    private Slot SlotOf(Customer customer) => _benchmark.Way == Way.Keys ? customer.Hash : _homes[customer.Database].Place(customer.Hash);
 
     private Member ChooseNode(Customer customer)
     {
-        if (benchmark.RunsAtLeader)
+        if (_benchmark.RunsAtLeader)
             return _leaderOfSlot[SlotOf(customer).Value];
         if (_anyNode.Count == 0)
             Array.ForEach(dice.Some(_nodes, _nodes.Length), _anyNode.Enqueue);
