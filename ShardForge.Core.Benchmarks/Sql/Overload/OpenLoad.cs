@@ -23,7 +23,10 @@ internal sealed class OpenLoad(SqlServers servers, bool isBatched) : IDisposable
     private static readonly TimeSpan s_patience = TimeSpan.FromSeconds(1);
 
     private readonly ConcurrentQueue<Slot> _free = new();
+    private readonly ConcurrentQueue<Slot> _drained = new();
     private readonly ConcurrentDictionary<string, int> _failures = new();
+    private readonly Dictionary<int, int> _slotsByPort = [];
+    private volatile int _drainedPort;
 
     /// <summary>The failed attempts since the last look, by their SQLSTATE or cause.</summary>
     public string TakeFailures()
@@ -39,6 +42,25 @@ internal sealed class OpenLoad(SqlServers servers, bool isBatched) : IDisposable
         for (int i = 0; i < connections; i++)
         {
             Slot slot = new(servers.Ports[i % servers.Ports.Count]) { Connection = new() };
+            await slot.Connection.OpenAsync(slot.Port, servers.User);
+            _slotsByPort[slot.Port] = _slotsByPort.GetValueOrDefault(slot.Port) + 1;
+            _free.Enqueue(slot);
+        }
+    }
+
+    /// <summary>Sends a node no requests during some work, as a load balancer does. A load must be offered meanwhile.</summary>
+    public async Task WithoutAsync(int node, Func<Task> work)
+    {
+        _drainedPort = servers.Ports[node];
+        while (_drained.Count < _slotsByPort[_drainedPort])
+            await Task.Delay(10);
+        foreach (Slot slot in _drained)
+            slot.Connection?.Dispose();
+        await work();
+        _drainedPort = 0;
+        while (_drained.TryDequeue(out Slot? slot))
+        {
+            slot.Connection = new();
             await slot.Connection.OpenAsync(slot.Port, servers.User);
             _free.Enqueue(slot);
         }
@@ -63,7 +85,18 @@ internal sealed class OpenLoad(SqlServers servers, bool isBatched) : IDisposable
     }
 
     /// <summary>Offers one rate after the other, and returns what became of each request.</summary>
-    public async Task<Answer[]> OfferAsync(params (double PerSecond, TimeSpan Duration)[] phases)
+    public Task<Answer[]> OfferAsync(params (double PerSecond, TimeSpan Duration)[] phases) => OfferAsync(until: null, phases);
+
+    /// <summary>Offers a rate until some work has ended.</summary>
+    public Task<Answer[]> OfferAsync(double perSecond, Task until) => OfferAsync(until, [(perSecond, TimeSpan.FromHours(1))]);
+
+    public void Dispose()
+    {
+        foreach (Slot slot in _free)
+            slot.Connection?.Dispose();
+    }
+
+    private async Task<Answer[]> OfferAsync(Task? until, (double PerSecond, TimeSpan Duration)[] phases)
     {
         Stopwatch watch = Stopwatch.StartNew();
         List<Task<Answer>> requests = [];
@@ -75,7 +108,7 @@ internal sealed class OpenLoad(SqlServers servers, bool isBatched) : IDisposable
             TimeSpan due = default, end = default;
             foreach ((double perSecond, TimeSpan duration) in phases)
             {
-                for (end += duration; due < end; due += TimeSpan.FromSeconds(1 / perSecond))
+                for (end += duration; due < end && until?.IsCompleted != true; due += TimeSpan.FromSeconds(1 / perSecond))
                 {
                     while (watch.Elapsed < due)
                         Thread.Sleep(2);
@@ -85,15 +118,12 @@ internal sealed class OpenLoad(SqlServers servers, bool isBatched) : IDisposable
         }
     }
 
-    public void Dispose()
-    {
-        foreach (Slot slot in _free)
-            slot.Connection?.Dispose();
-    }
-
     private async Task<Answer> RequestAsync(TimeSpan due, Stopwatch watch)
     {
-        if (!_free.TryDequeue(out Slot? slot))
+        Slot? slot;
+        while (_free.TryDequeue(out slot) && slot.Port == _drainedPort)
+            _drained.Enqueue(slot);
+        if (slot is null)
             return new(due, AnsweredAt: null);
         bool isAnswered = false;
         for (int attempt = 0; attempt < Attempts && !isAnswered; attempt++)

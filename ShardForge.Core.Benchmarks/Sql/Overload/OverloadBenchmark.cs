@@ -7,12 +7,13 @@ namespace ShardForge.Benchmarks.Sql.Overload;
 
 /// <summary>Measures real processes that get more work than they can do, and point reads beside long statements.</summary>
 /// <remarks><code>
-/// overload [--nodes 3,1] [--only curve,recovery,busy,neighbours,imports] [--seconds 15] [--warm 20] [--loads 0.5,1,2,3,5]
-///          [--plot FILE.svg] [--connections 900] [--batched] [--rows 1000000] [--imports 64] [--command PATH]
+/// overload [--nodes 3,1] [--only curve,recovery,busy,deployment,neighbours,imports] [--seconds 15] [--warm 20]
+///          [--loads 0.5,1,2,3,5] [--plot FILE.svg] [--connections 900] [--batched] [--rows 1000000] [--imports 64] [--command PATH]
 ///
 /// curve        the answers in time at each multiple of the capacity (<see cref="OpenLoad"/>)
 /// recovery     the seconds until all is normal after the load has fallen from three times the capacity to a half
 /// busy         the same beside a process that keeps every CPU busy, with the capacity that is left
+/// deployment   the latency at half the capacity while each of several nodes is restarted in turn, beside the steady one
 /// neighbours   point reads beside two reports, twelve, or a load, also on PostgreSQL (<see cref="Neighbours"/>)
 /// imports      the failures among many imports of 6 MB at once, within the heap of a container of 1 GiB (<see cref="Imports"/>)
 /// </code></remarks>
@@ -67,6 +68,8 @@ internal sealed class OverloadBenchmark(string[] args)
             await CreateAccountsAsync(cluster);
             if (Wants("curve") || Wants("recovery") || Wants("busy"))
                 await OverloadAsync(cluster, nodes);
+            if (Wants("deployment") && nodes > 1 && Option("command") is null)
+                await DeployAsync(cluster, nodes);
             if (Wants("neighbours"))
                 await CompareNeighboursAsync(cluster, nodes);
         }
@@ -116,6 +119,36 @@ internal sealed class OverloadBenchmark(string[] args)
             Console.WriteLine($"{nodes,5}  {what,-8} {capacity,9:N0} {offered,8:F1} {inTime,8:F2} {(falls ? NormalAfter(answers) : ""),13} "
                 + $"{elections,10}  {load.TakeFailures()}");
             return inTime;
+        }
+    }
+
+    private async Task DeployAsync(NodeProcesses cluster, int nodes)
+    {
+        using OpenLoad load = new(cluster, isBatched: Option("batched") is not null);
+        await load.ConnectAsync((int)Numbers("connections", "900")[0]);
+        await load.MeasureCapacityAsync(FewClients, WarmUp);
+        double rate = await load.MeasureCapacityAsync(FewClients, Duration / 4) / 2;
+        Console.WriteLine("nodes  what        offered/s  seconds  median ms   p99 ms  longest ms  unanswered  failed attempts");
+        Print("steady", await load.OfferAsync((rate, Duration)));
+        Print("deployment", await load.OfferAsync(rate, until: RestartAllAsync()));
+
+        async Task RestartAllAsync()
+        {
+            for (int node = 0; node < nodes; node++)
+            {
+                await load.WithoutAsync(node, () => cluster.RestartAsync(node));
+                await Task.Delay(Duration);
+            }
+        }
+
+        // A request without an answer counts as the slowest.
+        void Print(string what, OpenLoad.Answer[] answers)
+        {
+            double[] times = [.. answers
+                .Select(static each => (each.AnsweredAt - each.ArrivedAt)?.TotalMilliseconds ?? double.PositiveInfinity).Order()];
+            Console.WriteLine($"{nodes,5}  {what,-11} {rate,9:N0} {answers[^1].ArrivedAt.TotalSeconds,8:F0} "
+                + $"{times[times.Length / 2],10:F1} {times[(int)(0.99 * times.Length)],8:F1} {times[^1],11:F0} "
+                + $"{times.Count(double.IsInfinity),11:N0}  {load.TakeFailures()}");
         }
     }
 

@@ -187,6 +187,14 @@ internal sealed class NodeProcesses : SqlServers
         return Stopwatch.GetElapsedTime(begun);
     }
 
+    /// <summary>Stops one node gracefully, and returns when a new process on its data is ready.</summary>
+    public async Task RestartAsync(int node)
+    {
+        _nodes[node].StandardInput.Close();
+        await _nodes[node].WaitForExitAsync();
+        await ReplaceAsync(node);
+    }
+
     /// <summary>Starts a new process for a node that has ended.</summary>
     public async Task ReplaceAsync(int node)
     {
