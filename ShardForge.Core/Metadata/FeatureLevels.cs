@@ -92,6 +92,9 @@ internal static class FeatureLevels
     /// <summary>History limits that a full disk lets pass unpublished writes (R89) and recent deletes (R34).</summary>
     public const int FullDiskHistory = Release07;
 
+    /// <summary>Advisory locks in the memory of the only storage node, which a node of version 0.6 would not ask for (R78).</summary>
+    public const int LocalAdvisoryLocks = Release07;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release07;
 

@@ -32,9 +32,15 @@ internal sealed class SessionCallNode(string function, IReadOnlyList<BoundExpres
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         SqlValue[] row = Copy(seed);
-        SqlValue[] values = RowComparer.KeyOf(arguments, seed, run);
-        row[slot] = Array.Exists(values, static value => value.IsNull) ? SqlValue.Null : await CallAsync(values, run).ConfigureAwait(false);
+        row[slot] = await EvaluateAsync(seed, run).ConfigureAwait(false);
         yield return [row];
+    }
+
+    /// <summary>Returns the result of the call without its row.</summary>
+    public ValueTask<SqlValue> EvaluateAsync(SqlValue[] row, StatementRun run)
+    {
+        SqlValue[] values = RowComparer.KeyOf(arguments, row, run);
+        return Array.Exists(values, static value => value.IsNull) ? new(SqlValue.Null) : CallAsync(values, run);
     }
 
     private async ValueTask<SqlValue> CallAsync(SqlValue[] values, StatementRun run)

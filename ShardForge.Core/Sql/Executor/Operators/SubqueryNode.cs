@@ -112,6 +112,8 @@ internal sealed class SubqueryNode(PlanNode input, IReadOnlyList<Subquery> queri
                 return returned;
             }
 
+            if (query.IsCall && node is SessionCallNode own && run.Profile is null)
+                return await own.EvaluateAsync(row, run).ConfigureAwait(false);
             if (run.Context.Server is { HasChangedSettings: true } server)
                 known?.Follow(server.Session.Settings.View);
             if (known?.Find(row) is { } before)

@@ -1,5 +1,6 @@
 using System.Diagnostics.CodeAnalysis;
 using ShardForge.Common;
+using ShardForge.Sql.Rows.Locks.Advisory;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Transactions;
 
@@ -38,6 +39,9 @@ internal sealed class NodeLease(StoreClient client, Guid id, TimeSpan round)
     /// <summary>Whether the lease was renewed so recently that the cluster cannot have ended it.</summary>
     public bool IsCertain =>
         !Ended.IsCancellationRequested && _clock.GetElapsedTime(Volatile.Read(ref _renewedAt)) < CertainRounds * round;
+
+    /// <summary>Where the advisory locks under this lease are (R78), or null before the first request for one.</summary>
+    public LocalAdvisoryLocks? Locks { get => Volatile.Read(ref field); set => Volatile.Write(ref field, value); }
 
     public void End() => _ = _ended.CancelAsync();
 

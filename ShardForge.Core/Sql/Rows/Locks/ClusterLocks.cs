@@ -189,7 +189,7 @@ internal sealed class ClusterLocks : IPeerRequestHandler
     private async Task<ClusterLockReport> CollectDirectlyAsync(CancellationToken cancellationToken)
     {
         Task<byte[]?[]> others = AskOthersAsync(new LockRequest(Message: null));
-        Task<LockReport> here = ReportAsync();
+        Task<LockReport> here = ReportAsync(advisory: []);
         List<ShardId> silent = [];
         List<AdvisoryLockEntry> advisory = await Advisory.ListAsync(silent, cancellationToken).ConfigureAwait(false);
         List<LockReport> reports = [await here.WaitAsync(cancellationToken).ConfigureAwait(false)];
@@ -222,7 +222,8 @@ internal sealed class ClusterLocks : IPeerRequestHandler
         { AsksForStrongLocks: true } => JsonSerializer.SerializeToUtf8Bytes(Local.ListOwn(), LockJson.Default.StrongLocks),
         { AsksForAllNodes: true } => await TryCollectDirectlyAsync(cancellationToken).ConfigureAwait(false) is { } all
             ? JsonSerializer.SerializeToUtf8Bytes(all, LockJson.Default.ClusterLockReport) : [],
-        _ => JsonSerializer.SerializeToUtf8Bytes(await ReportAsync().ConfigureAwait(false), LockJson.Default.LockReport),
+        _ => JsonSerializer.SerializeToUtf8Bytes(
+            await ReportAsync(Advisory.ListLocal() ?? []).ConfigureAwait(false), LockJson.Default.LockReport),
     };
 
     private static byte[] Encode(LockRequest request) => JsonSerializer.SerializeToUtf8Bytes(request, LockJson.Default.LockRequest);
@@ -231,13 +232,12 @@ internal sealed class ClusterLocks : IPeerRequestHandler
 
     private Task<byte[]?[]> AskOthersAsync(LockRequest request) => _peers.AskAsync(PeerService.TableLocks, Encode(request));
 
-    private async Task<LockReport> ReportAsync()
+    private async Task<LockReport> ReportAsync(List<AdvisoryLockEntry> advisory)
     {
         SessionReport?[] sessions = await Task.WhenAll(Local.Sessions.Select(ReportAsync)).ConfigureAwait(false);
         int[] settling =
             [.. Local.Sessions.Where(static each => each.IsDetached).Select(static each => each.ProcessId), .. Advisory.Releases.Values];
         List<WaitEdge> edges = Local.FindEdges();
-        List<AdvisoryLockEntry> advisory = [];
         foreach ((object wanted, int waiter, int first) in Queues.ListParked())
         {
             // The queue of a row cannot be passed, as in PostgreSQL.

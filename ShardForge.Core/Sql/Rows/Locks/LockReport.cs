@@ -39,7 +39,7 @@ internal sealed record SessionReport(
 /// <summary>One node's part of the wait-for graph: its own sessions, and the edges of its table lock queue.</summary>
 internal sealed record LockReport(string Node, SessionReport[] Sessions, WaitEdge[] Edges)
 {
-    /// <summary>The node's waiters for advisory locks that are not in the locks' rows yet (R105), or null if there are none.</summary>
+    /// <summary>The node's holders (R78) and waiters (R105) that are not in the rows of the advisory locks, or null for none.</summary>
     public List<AdvisoryLockEntry>? ParkedAdvisory { get; init; }
 
     /// <summary>

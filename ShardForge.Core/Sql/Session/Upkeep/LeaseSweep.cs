@@ -36,6 +36,7 @@ internal sealed class LeaseSweep(SqlEngine engine)
 
     private async Task RunRoundAsync()
     {
+        engine.AdvisoryLocks.StoreUnlessAlone();
         await engine.Leases.EndAbandonedAsync(_stopping).ConfigureAwait(false);
         if (engine.SchemaChanges.LeadsCatalogShard)
             await SweepAsync().ConfigureAwait(false);

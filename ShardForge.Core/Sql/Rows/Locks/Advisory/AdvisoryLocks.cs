@@ -1,4 +1,6 @@
 using System.Collections.Concurrent;
+using System.Collections.ObjectModel;
+using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Leases;
@@ -12,6 +14,7 @@ namespace ShardForge.Sql.Rows.Locks.Advisory;
 /// Each lock is a replicated row with its holders and its wait queue, so it survives leader changes. The transaction that releases a lock
 /// also grants it to the next waiters (R70), and then notifies their nodes. The message may be lost, so waiters also poll the row. Holders
 /// and waiters whose node lease has expired are ignored.
+/// <para>The only storage node of a cluster keeps the same queues in memory, until another node needs them (R78).</para>
 /// </remarks>
 internal sealed class AdvisoryLocks : IPeerRequestHandler
 {
@@ -25,6 +28,10 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     private readonly StoreClient _client;
     private readonly PeerBroadcast _peers;
     private readonly CatalogVersions _catalogs;
+    private readonly Lock _gate = new();
+
+    // The last lease under which the locks were in memory.
+    private volatile NodeLease? _keeper;
 
     public AdvisoryLocks(StoreClient client, PeerBroadcast peers, CatalogVersions catalogs)
     {
@@ -35,19 +42,29 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     /// <summary>The releases that have not ended, each with its session's process id.</summary>
     public ConcurrentDictionary<object, int> Releases { get; } = new();
 
+    // Without the only storage node, nobody could take a lock anyway. So no request waits longer because the locks are in its memory.
+    private bool IsAlone => _client.Context.Features.IsAgreed(FeatureLevels.LocalAdvisoryLocks)
+        && !_peers.State.NodesExcept(_peers.NodeId).Any();
+
+    /// <returns>The cluster's locks, or null unless this node has them in memory.</returns>
+    public List<AdvisoryLockEntry>? ListLocal() =>
+        _keeper is { Ended.IsCancellationRequested: false } lease ? lease.Locks!.TryList() : null;
+
     /// <summary>
     /// Lists each lock's holders, and then its waiters in queue order. The list is a consistent snapshot of the whole cluster, taken during
-    /// the call. It lacks the locks of the shards that do not answer, which are added to <paramref name="silent"/>.
+    /// the call. It lacks the locks of the shards that do not answer, which are added to <paramref name="silent"/>, and those in the memory
+    /// of another node.
     /// </summary>
     public async Task<List<AdvisoryLockEntry>> ListAsync(List<ShardId> silent, CancellationToken cancellationToken)
     {
+        if (ListLocal() is { } local)
+            return local;
         List<AdvisoryLockEntry> entries = [];
         Dictionary<Guid, bool> isAlive = [];
         foreach ((AdvisoryKey key, AdvisoryQueue queue) in await ReadAllAsync(silent, cancellationToken).ConfigureAwait(false))
         {
             await RemoveEndedAsync(queue, isAlive, cancellationToken).ConfigureAwait(false);
-            entries.AddRange(queue.Holders.Select(each => new AdvisoryLockEntry(key, each.Session, each.IsShared, IsGranted: true)));
-            entries.AddRange(queue.Waiters.Select(each => new AdvisoryLockEntry(key, each.Session, each.IsShared, IsGranted: false)));
+            entries.AddRange(queue.ToEntries(key));
         }
 
         return entries;
@@ -63,11 +80,21 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
         AdvisoryKey key, AdvisoryRequest request, NodeLease lease, bool waits, Action? beforeWrite, CancellationToken cancellationToken)
     {
         AdvisoryOutcome outcome = default;
-        await ChangeAsync([key], (_, queue) =>
+        Action<AdvisoryKey, AdvisoryQueue> change = (_, queue) =>
         {
             beforeWrite?.Invoke();
             outcome = queue.Request(request, waits);
-        }, alwaysWrites: false, cancellationToken).ConfigureAwait(false);
+        };
+        if (!await TryChangeLocalAsync([key], lease, change, cancellationToken).ConfigureAwait(false))
+        {
+            await RecallAsync(lease, cancellationToken).ConfigureAwait(false);
+            await ChangeAsync([key], change, alwaysWrites: false, cancellationToken).ConfigureAwait(false);
+        }
+        else if (lease.IsCertain)
+        {
+            return outcome;
+        }
+
         await RequireAliveAsync(lease, cancellationToken).ConfigureAwait(false);
         return outcome;
     }
@@ -96,23 +123,24 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     }
 
     /// <summary>Releases locks and withdraws requests. Retries until it succeeds or the lease ends, which also frees them.</summary>
-    public async Task ReleaseAsync(IEnumerable<(AdvisoryKey Key, AdvisoryRequest Request)> locks, NodeLease lease)
+    public async Task ReleaseAsync((AdvisoryKey Key, AdvisoryRequest Request)[] locks, NodeLease lease)
     {
-        ILookup<AdvisoryKey, AdvisoryRequest> byKey = locks.ToLookup(static each => each.Key, static each => each.Request);
-        Queue<AdvisoryKey[]> parts = new(byKey.Select(static each => each.Key).Chunk(KeysPerTransactionMax));
-        while (!lease.Ended.IsCancellationRequested && parts.TryPeek(out AdvisoryKey[]? keys))
+        if (lease.Locks?.TryRelease(locks) is { } granted)
         {
-            try
+            Wake(granted);
+            return;
+        }
+
+        ILookup<AdvisoryKey, AdvisoryRequest> byKey = locks.ToLookup(static each => each.Key, static each => each.Request);
+        Action<AdvisoryKey, AdvisoryQueue> change = (key, queue) => queue.Remove(byKey[key].Contains);
+        foreach (AdvisoryKey[] keys in byKey.Select(static each => each.Key).Chunk(KeysPerTransactionMax))
+        {
+            await RetryAsync(lease, async () =>
             {
                 // Write the row even if it lacks the request, so that a commit which is still in flight with the request conflicts.
-                await ChangeAsync(keys, (key, queue) => queue.Remove(byKey[key].Contains), alwaysWrites: true, lease.Ended)
-                    .ConfigureAwait(false);
-                parts.Dequeue();
-            }
-            catch (Exception error) when (SystemTransactions.IsOutage(error))
-            {
-                await Task.Delay(s_retryPause, lease.Ended).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-            }
+                if (!await TryChangeLocalAsync(keys, lease, change, lease.Ended).ConfigureAwait(false))
+                    await ChangeAsync(keys, change, alwaysWrites: true, lease.Ended).ConfigureAwait(false);
+            }).ConfigureAwait(false);
         }
     }
 
@@ -127,8 +155,20 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     }
 
     /// <inheritdoc cref="AdvisoryQueue.Promote"/>
-    public Task PromoteAsync(AdvisoryKey key, int processId, CancellationToken cancellationToken) =>
-        ChangeAsync([key], (_, queue) => queue.Promote(processId), alwaysWrites: false, cancellationToken);
+    public async Task PromoteAsync(AdvisoryKey key, int processId, NodeLease lease, CancellationToken cancellationToken)
+    {
+        using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(lease.Ended, cancellationToken);
+        Action<AdvisoryKey, AdvisoryQueue> change = (_, queue) => queue.Promote(processId);
+        if (!await TryChangeLocalAsync([key], lease, change, either.Token).ConfigureAwait(false))
+            await ChangeAsync([key], change, alwaysWrites: false, either.Token).ConfigureAwait(false);
+    }
+
+    /// <summary>Begins to store the locks once the cluster has grown, so that the others need not wait if this node dies.</summary>
+    public void StoreUnlessAlone()
+    {
+        if (_keeper is not null && !IsAlone)
+            BeginStoring();
+    }
 
     /// <summary>Removes the holders and waiters whose lease has expired from all locks.</summary>
     /// <returns>False if a shard has not answered, so that some may be left.</returns>
@@ -149,12 +189,120 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     }
 
     /// <summary>
-    /// Handles another node's message that a request was granted. The message only wakes the waiter, which then reads the row.
+    /// Handles another node's message that a request was granted. The message only wakes the waiter, which then reads the row. An empty
+    /// message asks for the locks in memory to be stored.
     /// </summary>
     public ValueTask<PeerReply> HandleAsync(PeerRequest request, CancellationToken cancellationToken)
     {
-        TryWake(AdvisoryRequest.Parse(System.Text.Encoding.ASCII.GetString(request.Payload.Span)));
+        if (request.Payload.IsEmpty)
+            BeginStoring();
+        else
+            TryWake(AdvisoryRequest.Parse(System.Text.Encoding.ASCII.GetString(request.Payload.Span)));
         return new(PeerReply.Empty);
+    }
+
+    private static async Task RetryAsync(NodeLease lease, Func<Task> step)
+    {
+        while (!lease.Ended.IsCancellationRequested)
+        {
+            try
+            {
+                await step().ConfigureAwait(false);
+                return;
+            }
+            catch (Exception error) when (SystemTransactions.IsOutage(error))
+            {
+                await Task.Delay(s_retryPause, lease.Ended).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            }
+        }
+    }
+
+    /// <returns>False if the locks are in their rows, which then have all that this node has kept in memory.</returns>
+    private async ValueTask<bool> TryChangeLocalAsync(
+        AdvisoryKey[] keys, NodeLease lease, Action<AdvisoryKey, AdvisoryQueue> change, CancellationToken cancellationToken)
+    {
+        lock (_gate)
+        {
+            if (lease.Locks is null)
+                _client.Context.Background.Track(DecideAsync(lease, lease.Locks = new()));
+        }
+
+        await lease.Locks.Decided.WaitAsync(cancellationToken).ConfigureAwait(false);
+        if (lease.Locks.TryChange(keys, change) is not { } granted)
+        {
+            await lease.Locks.Stored.WaitAsync(cancellationToken).ConfigureAwait(false);
+            return false;
+        }
+
+        Wake(granted);
+        return true;
+    }
+
+    // This node marks its lease and then reads all leases. Another one stores its lease and then reads them too (RecallAsync). So one of
+    // the two sees the other. Without another lease, all that the rows of the locks may still have is void.
+    private async Task DecideAsync(NodeLease lease, LocalAdvisoryLocks locks)
+    {
+        if (!IsAlone)
+        {
+            locks.NoteStored();
+            return;
+        }
+
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        try
+        {
+            if (await LeaseRows.MarkAsync(_client, lease.Id, keepsLocks: true, lease.Ended).ConfigureAwait(false)
+                && await LeaseRows.ReadAllAsync(_client, lease.Ended).ConfigureAwait(false) is [var only] && only.Id == lease.Id)
+            {
+                // A request to store them that arrives before this moment is repeated.
+                _keeper = lease;
+                locks.Open();
+                return;
+            }
+        }
+        catch (Exception error) when (SystemTransactions.IsOutage(error))
+        {
+            // The requests go to the rows, and report the outage themselves if it lasts.
+        }
+
+        await StoreAsync(lease, ReadOnlyDictionary<AdvisoryKey, AdvisoryQueue>.Empty).ConfigureAwait(false);
+    }
+
+    private void BeginStoring()
+    {
+        if (_keeper is { } lease && lease.Locks!.TryClose() is { } queues)
+            _client.Context.Background.Track(StoreAsync(lease, queues));
+    }
+
+    // No other node makes a request before the mark is gone. If this one dies meanwhile, the mark and the rows end with its lease.
+    // A row that has a holder was written by an earlier attempt, or by another node after the cluster had ended this lease.
+    private async Task StoreAsync(NodeLease lease, IReadOnlyDictionary<AdvisoryKey, AdvisoryQueue> queues)
+    {
+        await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
+        foreach (AdvisoryKey[] keys in queues.Keys.Chunk(KeysPerTransactionMax))
+        {
+            await RetryAsync(lease, () => ChangeAsync(
+                keys, (key, queue) => queue.FillIfFree(queues[key]), alwaysWrites: true, lease.Ended)).ConfigureAwait(false);
+        }
+
+        // A lease that was given up here may still be stored. Its mark then stands for the locks that have not reached their rows.
+        if (lease.Ended.IsCancellationRequested)
+            return;
+        lease.Locks!.NoteStored();
+        await RetryAsync(lease, () => LeaseRows.MarkAsync(_client, lease.Id, keepsLocks: false, lease.Ended)).ConfigureAwait(false);
+    }
+
+    /// <summary>Returns when no other node keeps locks in memory. None can begin to while this lease exists.</summary>
+    private async ValueTask RecallAsync(NodeLease lease, CancellationToken cancellationToken)
+    {
+        while (!lease.Locks!.MayUseRows && (await LeaseRows.ReadAllAsync(_client, cancellationToken).ConfigureAwait(false))
+            .Exists(row => row.KeepsLocks && row.Id != lease.Id))
+        {
+            _peers.Tell(PeerService.AdvisoryGrants, []);
+            await Task.Delay(s_retryPause, cancellationToken).ConfigureAwait(false);
+        }
+
+        lease.Locks.MayUseRows = true;
     }
 
     private ValueTask<List<(AdvisoryKey, AdvisoryQueue)>> ReadAllAsync(List<ShardId> silent, CancellationToken cancellationToken) =>
@@ -167,6 +315,8 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     {
         try
         {
+            if (lease.Locks is not { Stored.IsCompleted: true })
+                return await RequestAsync(key, request, lease, waits: true, beforeWrite: null, cancellationToken).ConfigureAwait(false);
             (byte[]? value, _) =
                 await _client.Context.Reads.AskAsync(AdvisoryRows.KeyOf(key), readAt: null, cancellationToken).ConfigureAwait(false);
             AdvisoryQueue queue = AdvisoryRows.Read(key, value);
@@ -214,6 +364,11 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
                 return next;
             },
             s_options, cancellationToken).ConfigureAwait(false);
+        Wake(granted);
+    }
+
+    private void Wake(List<AdvisoryRequest> granted)
+    {
         foreach (AdvisoryRequest request in granted)
         {
             if (!TryWake(request))

@@ -42,6 +42,19 @@ internal sealed class AdvisoryQueue(List<AdvisoryRequest> holders, List<Advisory
 
     public IEnumerable<AdvisoryRequest> All => holders.Concat(waiters);
 
+    /// <summary>Lists the holders, and then the waiters.</summary>
+    public IEnumerable<AdvisoryLockEntry> ToEntries(AdvisoryKey key) =>
+        All.Select((each, place) => new AdvisoryLockEntry(key, each.Session, each.IsShared, IsGranted: place < holders.Count));
+
+    /// <summary>Takes the holders and waiters of another queue, unless the lock is held here.</summary>
+    public void FillIfFree(AdvisoryQueue other)
+    {
+        if (holders.Count > 0)
+            return;
+        holders.AddRange(other.Holders);
+        waiters.AddRange(other.Waiters);
+    }
+
     /// <summary>Grants, queues or refuses a request. Requests are idempotent, so one may be retried after an unknown outcome.</summary>
     public AdvisoryOutcome Request(AdvisoryRequest request, bool waits)
     {

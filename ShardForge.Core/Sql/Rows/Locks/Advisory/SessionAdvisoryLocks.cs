@@ -89,13 +89,8 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
             return false;
         NodeLease lease = await session.Lease.UseAsync(cancellationToken).ConfigureAwait(false);
         HeldLock held = new(key, new AdvisoryRequest(lease.Id, session.ProcessId, isShared), lease);
-        using LocalLockQueues.Position? position = waits && !isUpgrade
-            ? session.Engine.Locks.Queues.Join((key, isShared), session.ProcessId, LocalLockQueues.OtherWaitersMax) : null;
-        AdvisoryOutcome outcome = position is { IsParked: true } ? AdvisoryOutcome.Queued : await RunOrWithdrawAsync(
-            held, cancellation => Cluster.RequestAsync(key, held.Request, lease, waits, () => held.MayBeStored = true, cancellation),
-            cancellationToken).ConfigureAwait(false);
-        if (outcome == AdvisoryOutcome.Queued)
-            outcome = await WaitInTimeAsync(held, position, cancellationToken).ConfigureAwait(false);
+        AdvisoryOutcome outcome = lease.IsCertain && lease.Locks?.TryGrantFree(key, held.Request) == true ? AdvisoryOutcome.Granted
+            : await RequestAsync(held, waits, isUpgrade, cancellationToken).ConfigureAwait(false);
         if (outcome != AdvisoryOutcome.Granted)
         {
             session.Lease.Release(Task.CompletedTask);
@@ -112,6 +107,18 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         }
 
         return true;
+    }
+
+    private async Task<AdvisoryOutcome> RequestAsync(HeldLock wanted, bool waits, bool isUpgrade, CancellationToken cancellationToken)
+    {
+        (AdvisoryKey key, AdvisoryRequest request) = (wanted.Key, wanted.Request);
+        using LocalLockQueues.Position? position = waits && !isUpgrade
+            ? session.Engine.Locks.Queues.Join((key, request.IsShared), session.ProcessId, LocalLockQueues.OtherWaitersMax) : null;
+        AdvisoryOutcome outcome = position is { IsParked: true } ? AdvisoryOutcome.Queued : await RunOrWithdrawAsync(
+            wanted, cancellation => Cluster.RequestAsync(key, request, wanted.Lease, waits, () => wanted.MayBeStored = true, cancellation),
+            cancellationToken).ConfigureAwait(false);
+        return outcome == AdvisoryOutcome.Queued
+            ? await WaitInTimeAsync(wanted, position, cancellationToken).ConfigureAwait(false) : outcome;
     }
 
     /// <returns>False if the session's own release of the lock has not ended, and <paramref name="waits"/> is false.</returns>
@@ -254,7 +261,7 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
             Promote = () =>
             {
                 if (position is not { IsParked: true })
-                    return Cluster.PromoteAsync(wanted.Key, session.ProcessId, cancellationToken);
+                    return Cluster.PromoteAsync(wanted.Key, session.ProcessId, wanted.Lease, cancellationToken);
                 position.Promote();
                 return Task.CompletedTask;
             },
@@ -334,7 +341,8 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
         try
         {
             await before.ConfigureAwait(false);
-            await Cluster.ReleaseAsync(locks.Select(static held => (held.Key, held.Request)), locks[0].Lease).ConfigureAwait(false);
+            await Cluster.ReleaseAsync(Array.ConvertAll(locks, static held => (held.Key, held.Request)), locks[0].Lease)
+                .ConfigureAwait(false);
         }
         finally
         {
@@ -355,6 +363,8 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
     {
         TaskCompletionSource lost = new(TaskCreationOptions.RunContinuationsAsynchronously);
         Task releasing = ReleaseAfterAsync(_unsettled, locks, lost);
+        if (releasing.IsCompletedSuccessfully)
+            return releasing;
         session.Engine.Client.Context.Background.Track(releasing);
         if (_releases.IsCompleted)
             _releasing.Clear();
