@@ -11,7 +11,7 @@ internal sealed class RateLimiter(long? bytesPerSecond)
 {
     private const long Unlimited = 0;
     private static readonly long s_burstTicks = Stopwatch.Frequency / 10;
-    private static readonly TimeSpan s_sleepMax = TimeSpan.FromMilliseconds(20);
+    private static readonly TimeSpan s_sleepMin = TimeSpan.FromMilliseconds(1), s_sleepMax = TimeSpan.FromMilliseconds(20);
     private readonly Lock _gate = new();
     private long _freeAt, _rate = bytesPerSecond ?? Unlimited;
 
@@ -39,11 +39,12 @@ internal sealed class RateLimiter(long? bytesPerSecond)
         Task.Delay(TimeSpan.FromTicks(Math.Min(Take(bytes, Stopwatch.GetTimestamp()).Ticks, pauseMax.Ticks)), cancellationToken);
 
     /// <summary>Accounts for bytes, and blocks the thread. It calls <paramref name="meanwhile"/> at least every 20 ms.</summary>
+    /// <remarks>A wait for less than a millisecond would return at once, and spin. So the next call waits for such a rest.</remarks>
     public void Wait(long bytes, Action meanwhile, CancellationToken stop)
     {
         long begun = Stopwatch.GetTimestamp();
         TimeSpan pause = Take(bytes, begun);
-        for (TimeSpan left = pause; left > TimeSpan.Zero && !stop.IsCancellationRequested; left = pause - Stopwatch.GetElapsedTime(begun))
+        for (TimeSpan left = pause; left >= s_sleepMin && !stop.IsCancellationRequested; left = pause - Stopwatch.GetElapsedTime(begun))
         {
             stop.WaitHandle.WaitOne(left < s_sleepMax ? left : s_sleepMax);
             meanwhile();
