@@ -223,6 +223,11 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
     }
 
+    /// <summary>Whether a key has no prewrite lock, and the shard no staged writes but those of one open transaction.</summary>
+    public bool HasOnlyVersions(ReadOnlySpan<byte> key, OperationId own) =>
+        locks.Staged.All is var staged && (staged.IsEmpty || (staged is [{ Phase: StagedPhase.Open } only] && only.Id == own))
+        && !locks.TryGet(key, out _);
+
     private bool MayRead(ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch) =>
         Core.Fault is null && key.Length <= Options.Limits.KeyBytesMax && epoch <= shape.Epoch && shape.Contains(key);
 

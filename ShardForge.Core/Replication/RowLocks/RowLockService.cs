@@ -248,6 +248,12 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
                 continue;
             }
 
+            if (!isBlocked && results.Length >= RunKeysMin && FindUnchanged(leader, request, item) is { } unchanged)
+            {
+                results[i] = unchanged;
+                continue;
+            }
+
             // What a blocked KEY SHARE does next depends on the newest version (R45).
             bool needsVersion = request.Step == RowLockStep.Try && item.Level.Mode == RowLockMode.KeyShare;
 
@@ -287,6 +293,14 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
             table.Lower(request, unwanted);
         return null;
     }
+
+    /// <summary>Answers for a row that the sender has read at its snapshot, if it is known to be the same without a read.</summary>
+    /// <remarks>The bound stands for the row's timestamp. It is at or below the transaction's start, which makes no difference between
+    /// them. A prewrite or a staged write raises the bound before its lock goes, so the locks are looked at first.</remarks>
+    private RowLockResult? FindUnchanged(LeaderState leader, RowLockRequest request, RowLockItem item) =>
+        request is { KnowsValues: true, Step: RowLockStep.Try } && request.Snapshot != Timestamp.Max && item.Keep == RowLockKeep.IfPresent
+        && reads.HasOnlyVersions(item.Key, request.Transaction) && leader.Recent.Bound(KeyComparer.Hash(item.Key)) is var bound
+        && bound <= Timestamp.Earlier(request.Snapshot, request.Start) ? new RowLockResult(RowLockOutcome.Present, Written: bound) : null;
 
     /// <summary>Records a read of all granted keys, or of one that is blocked, and waits for the writes registered on them.</summary>
     /// <returns>False if the leadership is lost.</returns>
