@@ -116,7 +116,7 @@ internal sealed record Plan
                 ? TimeSpan.FromSeconds(dice.Pick(0, 1, 4)) : TimeSpan.FromMinutes(10),
             OperationTimeout = TimeSpan.FromSeconds(!isGentle && dice.OneIn(3) ? 1 : dice.Pick(5, 5, 20)),
             MaxShardBytes = dice.OneIn(4) ? 256 * 1024 : null,
-            StagingBytes = dice.Pick(0, 4_096, 4_096, 1 << 23),
+            StagingBytes = dice.Pick(0, 4_096, 4_096, chosen.HasFlag(Setup.Full) ? FullDisks.StagingBytes : 1 << 23),
             DriftMax = dice.Pick(500, 500, 20_000),
             Overlap = dice.Pick(1, 2, 3, 3),
             FollowsOneIn = dice.Pick(0, 4, 2),

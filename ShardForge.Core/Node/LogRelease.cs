@@ -12,14 +12,11 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
 
     private const long StopLogBytesMax = 8 * 1024 * 1024;
     private static readonly TimeSpan s_stopReleaseLimit = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan s_yieldPause = TimeSpan.FromMilliseconds(50), s_yieldLimit = TimeSpan.FromSeconds(1);
 
     private static readonly LogIndex s_all = new(long.MaxValue);
 
     private readonly Channel<WantedCompaction> _releases =
         Channel.CreateBounded<WantedCompaction>(new BoundedChannelOptions(1_024) { FullMode = BoundedChannelFullMode.DropOldest });
-
-    private TimeSpan _yielded;
 
     /// <summary>Requests a flush of everything that a replica holds in memory.</summary>
     public void Want(ReplicaId replica) => Want(new WantedCompaction(replica, s_all));
@@ -45,7 +42,6 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
     private async Task ReleaseNextAsync()
     {
         (ReplicaId wanted, LogIndex upTo) = await _releases.Reader.ReadAsync(core.Stopping).ConfigureAwait(false);
-        await YieldToLogAsync().ConfigureAwait(false);
         try
         {
             if (core.Metadata.Replica is { } metadata && metadata.Replica == wanted)
@@ -66,21 +62,6 @@ internal sealed class LogRelease(NodeCore core, OpenReplicas replicas)
             core.Logger.LogNotReleased(core.NodeId, wanted, error);
             throw;
         }
-    }
-
-    // The entries that the log accepted before the disk filled get the released reserve first (R34). If they do not fit even so, only the
-    // flushes of other replicas can help, and those wait no more.
-    private async Task YieldToLogAsync()
-    {
-        while (!core.Directory.HasRoom && core.Directory.Log.HasBacklog)
-        {
-            if (_yielded >= s_yieldLimit)
-                return;
-            _yielded += s_yieldPause;
-            await Task.Delay(s_yieldPause, core.Stopping).ConfigureAwait(false);
-        }
-
-        _yielded = TimeSpan.Zero;
     }
 
     /// <summary>

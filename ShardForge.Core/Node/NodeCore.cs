@@ -235,6 +235,7 @@ internal sealed class NodeCore
             DiskIsFull = Disks.ReportFull,
             DiskMarginBytes = Directory.Reserve?.MarginBytes ?? 0,
             NeedsSpace = () => Disks.NeedsSpace,
+            LogNeeds = () => Directory.Log.NeededBytes,
             JobEnded = OnStorageJobEnded,
             Cpus = LongWork.OfProcess,
             SpareBytesMax = Memory.SpareBufferBytes,
@@ -369,7 +370,7 @@ internal sealed class NodeCore
         Keys?.Store();
         Disks = new NodeDisks(this, await DiskSetup.RunAsync(Config, Location, options, Random, Logger).ConfigureAwait(false),
             options.DiskReserveBytes);
-        LogPlace? place = Disks.LogDisk is { IsHome: false } disk ? new(disk.LogDirectory, () => disk.HasRoom, disk.ReportFull) : null;
+        LogPlace? place = Disks.LogDisk is { IsHome: false } disk ? new(disk.LogDirectory, () => disk.Reserve) : null;
         Directory = await DataDirectory.OpenAsync(
             Location.Files, Location.Path, Config.NodeId, Config.ClusterName, Config.StorageEngine.Name, options, place,
             Config.DataDirectory is null ? InMemoryInstance.From(Guid.NewGuid()) : Keys is null ? null : EncryptedNodes.NewInstance())

@@ -15,6 +15,9 @@ internal interface IReplicaDisk
     /// <summary>Whether the node log has more room than drops, timestamps and elections need.</summary>
     bool HasLogRoom { get; }
 
+    /// <summary>Whether the node log has so much to write that a large entry should wait.</summary>
+    bool IsLogBehind { get; }
+
     /// <summary>Whether all nodes can handle a history limit above writes that are not published yet (R89).</summary>
     bool MayPassUnpublished { get; }
 

@@ -46,6 +46,9 @@ public sealed class StorageResources : IDisposable
     /// <summary>Tells, on any thread, whether the node refuses puts for lack of space.</summary>
     internal Func<bool> NeedsSpace { get; init; } = static () => false;
 
+    /// <summary>Tells, on any thread, how much free space the node's log needs before any flush.</summary>
+    internal Func<long> LogNeeds { get; init; } = static () => 0;
+
     /// <summary>Called, on any thread, after each flush or compaction, with its error or null.</summary>
     internal Action<Exception?>? JobEnded { get; init; }
 
@@ -84,6 +87,7 @@ public sealed class StorageResources : IDisposable
                     DiskIsFull = DiskIsFull,
                     DiskMarginBytes = DiskMarginBytes,
                     NeedsSpace = NeedsSpace,
+                    LogNeeds = LogNeeds,
                     JobEnded = JobEnded,
                     Cold = Cold,
                 };

@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
 using ShardForge.Testing;
 using ShardForge.Tests.Cluster;
@@ -113,6 +114,20 @@ public sealed class DiskReserveTests
 
         Assert.That((directory.HasRoom, files.FileExists(ReservePath)), Is.EqualTo((false, false)));
         Assert.That(NodeIdentity.Read(files, "/data"), Is.EqualTo(directory.Identity));
+    }
+
+    [Test]
+    public async Task A_command_that_is_larger_than_the_free_space_is_refused_and_holds_up_no_later_one()
+    {
+        FaultyFileSystem files = new() { CapacityBytes = 4 * Bytes };
+        await using DataDirectory directory = await DataDirectory.OpenAsync(files, "/data", "n1", "c", "Lsm", s_options);
+        IReplicaLog log = await directory.Log.CreateReplicaAsync(new(1), new byte[] { 1 }, new byte[] { 1, 0, 0 });
+
+        Assert.That(() => log.TryAppend(new(1), RaftEntryKind.Command, new byte[5 * Bytes], out _),
+            Throws.TypeOf<OverloadedException>().With.Property("Reason").EqualTo(OverloadReason.DiskFull));
+
+        Assert.That(log.TryAppend(new(1), RaftEntryKind.Command, new byte[100], out LogIndex later));
+        await log.WaitDurableAsync(later);
     }
 
     [TestCase(Bytes + Margin - Page, false)]

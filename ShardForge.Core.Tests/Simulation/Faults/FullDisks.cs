@@ -8,6 +8,9 @@ internal sealed class FullDisks(Nemesis nemesis)
     /// <summary>The reserve and the segments of the log in such a seed, in proportions like the real ones.</summary>
     public const int ReserveBytes = 2 << 20, SegmentBytes = 128 << 10;
 
+    /// <summary>The size from which a transaction is staged, which is a quarter of the reserve as in the product.</summary>
+    public const int StagingBytes = ReserveBytes / 4;
+
     /// <summary>The limit that must shrink with the reserve, or the entries in flight when a disk fills would take all of it.</summary>
     public const string SmallLimit = "StagedPublisher.StepBytesMax";
 

@@ -99,8 +99,14 @@ internal sealed class DataDirectory : IAsyncDisposable
             identity = identity with { OpenCount = identity.OpenCount + 1 };
             options ??= new();
             DiskReserve? reserve = options.DiskReserveBytes > 0 ? new(files, path, options.DiskReserveBytes, nodeId, options.Logger) : null;
-            logPlace ??= new(System.IO.Path.Combine(path, "log"), () => reserve is null or { HasRoom: true }, () => reserve?.ReportFull());
-            options = options with { NodeName = nodeId, DiskIsFull = logPlace.ReportFull, HasRoom = logPlace.HasRoom };
+            logPlace ??= new(System.IO.Path.Combine(path, "log"), () => reserve);
+            options = options with
+            {
+                NodeName = nodeId,
+                DiskIsFull = logPlace.ReportFull,
+                HasRoom = logPlace.HasRoom,
+                Reserve = logPlace.Reserve,
+            };
             NodeLog log = NodeLog.Open(
                 files, logPlace.Directory, options with { MustExist = found is not null, MustBeFresh = found is null });
             DataDirectory directory = new(files, path, held, identity, log, options with { MustExist = true }, reserve, logPlace);
@@ -178,6 +184,10 @@ internal sealed class DataDirectory : IAsyncDisposable
 
 /// <summary>The directory of the node log, and the reserve of its disk.</summary>
 /// <param name="Directory">The directory of the segments.</param>
-/// <param name="HasRoom">Tells whether the disk admits writes that use more space.</param>
-/// <param name="ReportFull">Reports that a write has found the disk full.</param>
-internal sealed record LogPlace(string Directory, Func<bool> HasRoom, Action ReportFull);
+/// <param name="Reserve">Returns the reserve, or null if the disk has none.</param>
+internal sealed record LogPlace(string Directory, Func<DiskReserve?> Reserve)
+{
+    public bool HasRoom() => Reserve() is null or { HasRoom: true };
+
+    public void ReportFull() => Reserve()?.ReportFull();
+}

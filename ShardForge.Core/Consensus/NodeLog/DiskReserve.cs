@@ -27,7 +27,7 @@ internal sealed class DiskReserve : IAsyncDisposable
 {
     public const string FileName = "reserve";
 
-    private const int StepBytes = 1024 * 1024;
+    private const int StepBytes = 1024 * 1024, NearlyFullReserves = 64;
     private static readonly TimeSpan s_startDelay = TimeSpan.FromSeconds(1), s_stepDelay = TimeSpan.FromMilliseconds(20),
         s_lookDelay = TimeSpan.FromSeconds(1), s_fullLookDelay = TimeSpan.FromMilliseconds(200);
     private readonly object _gate = new();                                  // a monitor: the thread waits on it
@@ -65,7 +65,11 @@ internal sealed class DiskReserve : IAsyncDisposable
     public bool HasRoom => _hasRoom;
 
     /// <summary>Whether less than half of the margin was free at the last measurement, counting the reserve itself.</summary>
-    public bool IsNearlyOut => !_hasRoom && _space?.FreeBytes + Volatile.Read(ref _heldBytes) < _marginBytes / 2;
+    public bool IsNearlyOut => !_hasRoom && SpareBytes < _marginBytes / 2;
+
+    /// <summary>The free space at the last measurement with the reserve itself, or null before the first.</summary>
+    public long? SpareBytes =>
+        _space is { } space ? Math.Min(space.FreeBytes, long.MaxValue / 2) + Volatile.Read(ref _heldBytes) : null;
 
     /// <summary>The space that must stay free in addition to the reserve.</summary>
     public long MarginBytes => _marginBytes;
@@ -100,6 +104,15 @@ internal sealed class DiskReserve : IAsyncDisposable
         }
 
         _thread.UnsafeStart();
+    }
+
+    /// <summary>Has a disk that is nearly full measured now, because a load can fill it within the usual second. Does not block.</summary>
+    public void MeasureSoon()
+    {
+        if (!(_space?.FreeBytes < NearlyFullReserves * _bytes))
+            return;
+        lock (_gate)
+            Monitor.PulseAll(_gate);
     }
 
     /// <summary>Reports that a write found the disk full. Does not block.</summary>
@@ -181,6 +194,7 @@ internal sealed class DiskReserve : IAsyncDisposable
             // Only a disk that counts as full is watched for room, so this holds even if the release fails.
             isRoomy = false;
             Release();
+            Measure();
             return s_fullLookDelay;
         }
 

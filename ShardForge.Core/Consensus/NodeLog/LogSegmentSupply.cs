@@ -227,6 +227,7 @@ internal sealed class LogSegmentSupply : IDisposable
                 _isDiskFull = false;
             }
 
+            _options.Reserve()?.MeasureSoon();
             if (wasFull)
                 NodeLogMessages.HasRoomAgain(_options.Logger, _store.Directory);
         }
@@ -263,7 +264,7 @@ internal sealed class LogSegmentSupply : IDisposable
         // Some file systems free the blocks of a deleted file only when the delete is durable.
         _store.DropAllFree();
         _store.Files.FlushDirectory(_store.Directory);
-        long reserve = _options.DiskReserveBytes, free = _store.Files.GetFreeBytes(_store.Directory), needed = bytes + (reserve / 32);
+        long reserve = _options.DiskReserveBytes, free = _store.Files.GetFreeBytes(_store.Directory), needed = bytes + _options.StartBytes;
         _yieldingSince = free < needed + Math.Min(reserve / 4, LiveBytes) ? _yieldingSince ?? Stopwatch.GetTimestamp() : null;
         if (_yieldingSince is { } since && (free < needed || (Stopwatch.GetElapsedTime(since) < _options.FlushPatience && !_hasBacklog())))
             throw DiskErrors.DiskFull(_store.Directory, bytes, free);

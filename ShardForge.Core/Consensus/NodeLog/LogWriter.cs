@@ -81,6 +81,10 @@ internal sealed partial class LogWriter
     /// <remarks>A replica's compaction marks wait behind such a record, so until it is written, no flush frees anything.</remarks>
     public bool HasBacklog => _queue.WaitingBytes is > 0 and long waiting && waiting + (CommandReserveBytes / MarksPart) > AllocatedBytes;
 
+    /// <summary>Whether the accepted records take more than an eighth of the disk's reserve, and the log is still writing them.</summary>
+    public bool IsBehind => _options.DiskReserveBytes > 0 && _queue.WaitingBytes > _options.DiskReserveBytes / 8 && !_supply.IsDiskFull
+        && !_isOutOfRoom && _queue.Failure is null;
+
     /// <summary>The size limit of an atomic group of records, which must fit into one batch and into any later empty segment.</summary>
     public int AtomicBytesMax =>
         (int)Math.Min(BatchBytesMax - LogFormat.PromiseBytes, Math.Min(Volatile.Read(ref _current).Bytes, _options.SegmentBytes) / 4);
@@ -97,6 +101,22 @@ internal sealed partial class LogWriter
             _supply.Dispose();
             throw;
         }
+    }
+
+    /// <summary>Returns the free space that the accepted records need with one more command, and with room for a drop after them.</summary>
+    public long NeededFor(long bytes) => _queue.WaitingBytes + bytes + (2 * CommandReserveBytes) - AllocatedBytes is > 0 and long lacking
+        ? lacking + _options.FirstSegmentBytes + _options.StartBytes : 0;
+
+    /// <summary>Refuses a command whose segments would not fit on the disk, because no record of its replica could pass it (R34).</summary>
+    public void RequireSpaceFor(long bytes)
+    {
+        if (NeededFor(bytes) is not (> 0 and long needed) || _options.Reserve()?.SpareBytes is not { } spare || needed <= spare)
+            return;
+        if (_options.HasRoom())
+            _options.DiskIsFull?.Invoke();
+        throw new OverloadedException(
+            $"The disk of the log in {_store.Directory} is full: {spare:N0} bytes are left, {needed:N0} are needed. Nothing was written.")
+        { Reason = OverloadReason.DiskFull };
     }
 
     private long AllocatedBytes => Volatile.Read(ref _current).Bytes - Interlocked.Read(ref _offset) + _supply.ReadyBytes;

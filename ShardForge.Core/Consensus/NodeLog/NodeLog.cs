@@ -91,8 +91,11 @@ internal sealed class NodeLog : IAsyncDisposable
     /// <summary>Whether the application's deletes leave some of the room for commands to drops and timestamps (R34).</summary>
     public bool HasRoomForDeletes => _writer.RoomBytes > _writer.CommandReserveBytes / 4 * 5;
 
-    /// <inheritdoc cref="LogWriter.HasBacklog"/>
-    public bool HasBacklog => _writer.HasBacklog;
+    /// <inheritdoc cref="LogWriter.IsBehind"/>
+    public bool IsBehind => _writer.IsBehind;
+
+    /// <summary>The free space that the log needs for what it has accepted, and for a drop after that (R34).</summary>
+    public long NeededBytes => _writer.NeededFor(bytes: 0);
 
     /// <inheritdoc cref="IReplicaLog.HasRoomForElections"/>
     public bool HasRoomForElections => _writer.RoomBytes > _writer.CommandReserveBytes / 2;
@@ -267,7 +270,12 @@ internal sealed class NodeLog : IAsyncDisposable
     {
         long room = _writer.RoomBytes;
         if (room == long.MaxValue)
+        {
+            if (isForCommands)
+                _writer.RequireSpaceFor(bytes);
             return;
+        }
+
         long reserved = _writer.CommandReserveBytes;
         long needed = bytes + LogFormat.BlockBytes + (isForCommands ? reserved : reserved / LogWriter.MarksPart);
         if (room < needed)

@@ -89,6 +89,12 @@ internal sealed record NodeLogOptions
     /// <summary>The size of the data directory's <see cref="DiskReserve"/> (R34). The default is 0, which means no reserve.</summary>
     public long DiskReserveBytes { get; init; }
 
+    /// <summary>The space that the log leaves for what a start writes.</summary>
+    public long StartBytes => DiskReserveBytes / 32;
+
+    /// <summary>Returns the reserve of the log's disk, or null if it has none.</summary>
+    public Func<DiskReserve?> Reserve { get; init; } = static () => null;
+
     /// <summary>Called on any thread whenever a write or the creation of a segment finds the disk full.</summary>
     public Action? DiskIsFull { get; init; }
 

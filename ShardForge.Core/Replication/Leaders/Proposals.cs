@@ -29,6 +29,11 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
     // With this many bytes of unapplied commands, entries are pipelined instead of waiting for the one in flight.
     private const long PipelinedBytes = 256 * 1024;
 
+    // An entry of this size waits while the node log is behind.
+    private const int LargeEntryBytes = 64 * 1024;
+
+    private static readonly TimeSpan s_logPause = TimeSpan.FromMilliseconds(1);
+
     // How long the writes of a deposed leader wait for the apply loop to reveal their outcome. It never does if the new leader is out of
     // reach, so their senders then ask that leader (R22).
     private static readonly TimeSpan s_deposedWait = TimeSpan.FromSeconds(1);
@@ -113,10 +118,39 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         ProposeAll(leader);
     }
 
-    private void ProposeAll(LeaderState leader)
+    // The log cannot give back an entry that it has accepted. So what it has yet to write must fit into the reserve, in case the disk fills
+    // at this moment (R34).
+    private async Task AppendLaterAsync(LeaderState leader, List<PendingCommand> round, ReadOnlyMemory<byte> entry)
+    {
+        do
+            await Task.Delay(s_logPause, Core.Stopping).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        while (Options.Disk!.IsLogBehind && !leader.IsLost && !Core.Stopping.IsCancellationRequested);
+        ProposeAll(leader, (round, entry));
+    }
+
+    private void Append(LeaderState leader, List<PendingCommand> round, ReadOnlyMemory<byte>? entry)
+    {
+        LogIndex index = default;
+        bool appended = entry is { } encoded && Core.Group!.TryPropose(leader.Term, encoded, out index);
+        bool leads = appended || (Core.Group!.Status is { IsLeader: true } status && status.Term == leader.Term);
+        ReleasedWaiters released = new();
+        lock (Core.Gate)
+        {
+            if (appended)
+                NoteProposedLocked(new ProposedEntry(leader.Term, leader, round), index, released);
+            else
+                RefuseLocked(leader, round, leads, released);
+        }
+
+        released.Wake();
+    }
+
+    private void ProposeAll(LeaderState leader, (List<PendingCommand> Round, ReadOnlyMemory<byte> Entry)? waited = null)
     {
         try
         {
+            if (waited is var (earlier, its))
+                Append(leader, earlier, its);
             while (TryTakeRound(
                 leader, out List<PendingCommand> round, out List<DeferredStep>? lingering, out Timestamp closed, out Epoch epoch))
             {
@@ -127,20 +161,16 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
                     continue;
                 }
 
-                LogIndex index = default;
-                bool appended = TryEncodeRound(round, closed, epoch, out ReadOnlyMemory<byte> entry)
-                    && Core.Group!.TryPropose(leader.Term, entry, out index);
-                bool leads = appended || (Core.Group!.Status is { IsLeader: true } status && status.Term == leader.Term);
-                ReleasedWaiters released = new();
-                lock (Core.Gate)
+                ReadOnlyMemory<byte>? entry = TryEncodeRound(round, closed, epoch);
+                if (entry is { Length: >= LargeEntryBytes } large && Options.Disk is { IsLogBehind: true })
                 {
-                    if (appended)
-                        NoteProposedLocked(new ProposedEntry(leader.Term, leader, round), index, released);
-                    else
-                        RefuseLocked(leader, round, leads, released);
+                    lock (Core.Gate)
+                        _proposingCount++;
+                    _ = AppendLaterAsync(leader, round, large);          // ends soon, and never fails
+                    return;
                 }
 
-                released.Wake();
+                Append(leader, round, entry);
             }
         }
         catch (Exception error)
@@ -430,19 +460,17 @@ internal sealed class Proposals(ReplicaCore core, ChangeBuffer changes) : Replic
         released.Add(command, fate);
     }
 
-    // Returns false if there is not enough memory for the entry. Nothing was written then, and only this round fails.
-    private bool TryEncodeRound(List<PendingCommand> round, Timestamp closed, Epoch epoch, out ReadOnlyMemory<byte> entry)
+    // Returns null if there is not enough memory for the entry. Nothing was written then, and only this round fails.
+    private ReadOnlyMemory<byte>? TryEncodeRound(List<PendingCommand> round, Timestamp closed, Epoch epoch)
     {
         try
         {
-            entry = EntryEncoder.Encode(CollectionsMarshal.AsSpan(round), closed, epoch);
-            return true;
+            return EntryEncoder.Encode(CollectionsMarshal.AsSpan(round), closed, epoch);
         }
         catch (OutOfMemoryException error)
         {
             ReplicaLogMessages.NoMemory(Core.Logger, Shard, Options.NodeId, error);
-            entry = default;
-            return false;
+            return null;
         }
     }
 

@@ -78,6 +78,9 @@ internal sealed class LsmShared : IDisposable
     /// <inheritdoc cref="StorageResources.NeedsSpace"/>
     public Func<bool> NeedsSpace { get; init; } = static () => false;
 
+    /// <inheritdoc cref="StorageResources.LogNeeds"/>
+    public Func<long> LogNeeds { get; init; } = static () => 0;
+
     /// <inheritdoc cref="StorageResources.JobEnded"/>
     public Action<Exception?>? JobEnded { get; init; }
 

@@ -29,9 +29,20 @@ internal sealed class TableOutputs(LsmEnvironment environment, LsmContents conte
         };
         using MemtableCursor cursor = memtable.NewCursor();
         RangeTombstoneSet tombstones = memtable.GetWholeTombstones();
+        long total = 0;
         foreach (MergeTask part in task.SplitAt(FlushSplitter.Choose(memtable, environment.Options, contents.SuffixBytes)))
-            Write(part, cursor, tombstones, edit, level: 0, environment.Counters.AddDiskBytesOf, environment.Stop.Token);
+            Write(part, cursor, tombstones, edit, level: 0, OnWritten, environment.Stop.Token);
         Invariant.Require(edit.Added.Count > 0);
+
+        // On a full disk the log goes first, because a drop must pass it (R34). If it does not fit even so, only a flush can help it.
+        void OnWritten(int bytes)
+        {
+            environment.Counters.AddDiskBytesOf(bytes);
+            total += bytes;
+            if (environment.Shared.NeedsSpace() && environment.Shared.LogNeeds() is > 0 and long needed
+                && environment.FileSystem.GetFreeBytes(_files.Directory) is var free && free < needed && needed <= free + total)
+                throw DiskErrors.DiskFull(_files.Directory, needed, free);
+        }
     }
 
     /// <summary>Merges entries into SSTables of one level and adds them to the edit. The files are fsynced; the directory is not.</summary>

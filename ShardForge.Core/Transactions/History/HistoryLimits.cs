@@ -47,7 +47,8 @@ internal static class HistoryLimits
     public static async Task<bool> TryEraseAsync(
         TransactionContext context, ReadOnlyMemory<byte> prefix, Timestamp droppedAt, ShardRoute[]? leftOut = null)
     {
-        if (context.IsAnyDiskFull())
+        bool isUrgent = context.IsAnyDiskFull(), isErased = true;
+        if (isUrgent)
         {
             using Deadline deadline = context.StartBackground();
             Timestamp now = await context.Timestamps.NextAsync(deadline.Token).ConfigureAwait(false);
@@ -69,8 +70,11 @@ internal static class HistoryLimits
                 using Deadline deadline = context.StartBackground();
                 ShardResponse response = await context.Router.ReadAsync(request, (_, map) => map.Find(shard.Shard, shard.Epoch), deadline)
                     .ConfigureAwait(false);
-                if (response.Timestamp < droppedAt)
-                    return false;
+                isErased &= response.Timestamp >= droppedAt;
+
+                // A shard may be behind because it has no room to resolve a large commit, and get that room from the others.
+                if (!isErased && !isUrgent)
+                    break;
             }
         }
         catch (ShardChangedException)
@@ -78,7 +82,7 @@ internal static class HistoryLimits
             return false;
         }
 
-        return true;
+        return isErased;
     }
 
     private static IEnumerable<ShardRoute> ShardsExcept(TransactionContext context, ShardRoute[]? leftOut) =>

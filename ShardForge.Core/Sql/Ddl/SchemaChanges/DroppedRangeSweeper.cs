@@ -69,7 +69,10 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
 
         // Each rise of the history limit changes the shard, so a round follows it, and finds the notes that have become due.
         ShardChanges changes = service.WatchSystemTables();
-        RecurringTask task = new(TaskName, () => 4 * service.Round, LookAsync) { WakeUp = () => Volatile.Read(ref _woken).Task };
+        RecurringTask task = new(TaskName, () => (_client.Context.IsAnyDiskFull() ? 1 : 4) * service.Round, LookAsync)
+        {
+            WakeUp = () => Volatile.Read(ref _woken).Task,
+        };
         return _client.Context.Tasks.RepeatAsync(task, stopping);
 
         // After a failure, the notes remain for the next round, on this node or another.
@@ -214,10 +217,15 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             if (lost.Length > 0 && _partlyErased.Contains(key))
                 continue;
 
-            // The erasures are ordered by timestamp, so the later ones have to wait too.
+            // The erasures are ordered by timestamp, so the later ones have to wait too. On a full disk, each shard does what it can.
             if (!await HistoryLimits.TryEraseAsync(context, RowSnapshot.RangeOf(prefix).Keys.Start, TimestampOf(key), lost)
                 .ConfigureAwait(false))
+            {
+                if (context.IsAnyDiskFull())
+                    continue;
                 return;
+            }
+
             _partlyErased = lost.Length > 0 ? _partlyErased.Add(key) : _partlyErased.Clear();
             if (lost.Length > 0)
                 continue;
