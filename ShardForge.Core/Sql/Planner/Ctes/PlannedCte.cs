@@ -61,12 +61,12 @@ internal sealed class PlannedCte(CteBinder binder, CommonTableExpression syntax,
         }
     }
 
-    private QueryPlan Share(QueryPlan query)
+    private QueryPlan Share(QueryPlan query, bool mayRunAgain = false)
     {
         if (query.IsCorrelated)
             return query;
         bool isInlinable = !query.HasSideEffects && Syntax.IsMaterialized != true && query.Source is not null;
-        CteScanNode shared = new(query.Node, Syntax.Name) { MayRunAgain = isInlinable };
+        CteScanNode shared = new(query.Node, Syntax.Name) { MayRunAgain = isInlinable || mayRunAgain };
         return isInlinable ? new QueryPlan(new InlinableCteSource(query.Source!, shared), query.Columns, isCorrelated: false)
             : query with { Node = query.Access.Then(shared).Node, HasSideEffects = false };
     }
@@ -120,7 +120,8 @@ internal sealed class PlannedCte(CteBinder binder, CommonTableExpression syntax,
         CheckTail(query);
         traversal.Check(union.Right);
         (next, _isRecursive) = (traversal.AddTo(next, working.Traversal), true);
-        return Share(working.Join(union, first, next) with { IsCorrelated = isCorrelated });
+        return Share(working.Join(union, first, next) with { IsCorrelated = isCorrelated },
+            mayRunAgain: binder.Plan.SideEffects == 0 && !first.HasSideEffects && !next.HasSideEffects && Syntax.IsMaterialized != true);
 
         (WorkingTable, Scope, QueryPlan) PlanRecursiveTerm(bool keepsDomains)
         {
