@@ -1,3 +1,4 @@
+using System.Runtime.InteropServices;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
@@ -120,7 +121,7 @@ internal sealed record RowRouting(
         for (int i = 0; i < rows.Count; i++)
             rows[i][OrderSlot] = SqlValue.From((long)i);
         List<SqlValue[]> written = new(rows.Count);
-        List<SqlValue[]> sorted = KeepsOrder ? rows : [.. rows.OrderBy(row => row[OidSlot].Integer)];
+        List<SqlValue[]> sorted = KeepsOrder ? rows : Sort([.. rows], row => (row[OidSlot].Integer << 31) | row[OrderSlot].Integer);
         using RecordOrder? order =
             KeepsOrder || rows.Count < 2 ? null : TransactionJournal.BeginOrder(run.Transaction, run.Context.Server?.Catalog);
         for (int first = 0, end = 0; first < sorted.Count; first = end)
@@ -134,7 +135,12 @@ internal sealed record RowRouting(
         }
 
         order?.Release();
-        written.Sort((left, right) => left[OrderSlot].Integer.CompareTo(right[OrderSlot].Integer));
-        return written;
+        return Sort(written, row => row[OrderSlot].Integer);
+    }
+
+    private static List<SqlValue[]> Sort(List<SqlValue[]> rows, Converter<SqlValue[], long> keyOf)
+    {
+        CollectionsMarshal.AsSpan(rows.ConvertAll(keyOf)).Sort(CollectionsMarshal.AsSpan(rows));
+        return rows;
     }
 }

@@ -338,7 +338,10 @@ internal sealed class TableWriter
         }
 
         _run.View.NoteWritten(key, value);
-        Put(_table.PrimaryKey, key, value);
+        if (old is null && _table.PrimaryKey.IsHidden && Storage.UniqueIndexes.Length == 0 && Exclusions is null)
+            _store.Write(key, value, isNewHidden: true);
+        else
+            Put(_table.PrimaryKey, key, value);
         return value;
     }
 

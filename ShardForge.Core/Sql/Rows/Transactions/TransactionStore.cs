@@ -334,7 +334,8 @@ internal sealed class TransactionStore : StoreView
     /// <summary>
     /// Writes a key. The commit validates it from the statement's timestamp, unless one is already recorded for it (R62).
     /// </summary>
-    public void Write(byte[] key, byte[]? value)
+    /// <remarks>Nobody else can write a key that <paramref name="isNewHidden"/>, so it needs no timestamp of its own.</remarks>
+    public void Write(byte[] key, byte[]? value, bool isNewHidden = false)
     {
         key = Place(key);
 
@@ -342,7 +343,13 @@ internal sealed class TransactionStore : StoreView
         // locks has read all its keys at its snapshot, which is also the default.
         if (!IsPrivate(key) && !(Mode.SkipsLocks && Transaction.Writes.Staged is not null)
             && (Schema is null || !key.AsSpan().SequenceEqual(CatalogRows.VersionKey)))
-            Transaction.Rows.ValidateFrom(key, Timestamp.Later(CatalogAt, _rowVersion), evenUnwritten: false);
+        {
+            if (isNewHidden)
+                Transaction.Rows.NoteRead(Timestamp.Later(CatalogAt, _rowVersion));
+            else
+                Transaction.Rows.ValidateFrom(key, Timestamp.Later(CatalogAt, _rowVersion), evenUnwritten: false);
+        }
+
         WriteDerived(key, value);
     }
 
