@@ -49,6 +49,34 @@ internal sealed class TimestampOracleTests
         }
     }
 
+    [TestCase(false, TestName = "R01_the_second_leader_after_a_downtime_steps_forward_if_the_first_has_stored_no_window")]
+    [TestCase(true, TestName = "R01_the_second_leader_after_a_downtime_keeps_the_time_that_the_first_has_stored")]
+    public async Task The_second_leader_after_a_downtime_has_the_right_time(bool storesWindow)
+    {
+        ScriptedTime time = new();
+        using GroupZero group = new(time);
+        group.Elect(1);
+        await group[1].Oracle.NextAsync(1, CancellationToken.None);
+        time.Wall += TimeSpan.FromHours(8);
+        for (int number = 1; number <= 3; number++)
+        {
+            group.Cluster.Depose(GroupZero.IdOf(number));
+            group.Open(number);
+        }
+
+        group.Group(1).RefusesProposals = !storesWindow;
+        group.Elect(1);
+        long morning = time.WallMilliseconds;
+        if (storesWindow)
+        {
+            await group[1].Oracle.NextAsync(1, CancellationToken.None);
+            time.Wall += TimeSpan.FromHours(1);
+        }
+
+        group.Elect(2);
+        Assert.That((await group[2].Oracle.NextAsync(1, CancellationToken.None))!.Value.Milliseconds, Is.EqualTo(morning).Within(5_000));
+    }
+
     [Test]
     public async Task R01_a_frozen_clock_does_not_stop_the_oracle()
     {

@@ -37,12 +37,19 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
     /// <summary>The term in which this replica is the serving leader, or 0. It is read without the lock.</summary>
     private long _servingTerm;
 
+    /// <summary>The term of the oracle's last window, or that of an image that has it.</summary>
+    private Term _windowTerm;
+
+    /// <summary>The first term in which this replica has seen another one lead.</summary>
+    private Term? _firstFollowedTerm;
+
     private MetadataReplica(MetadataReplicaOptions options, MetadataImage image)
     {
         _options = options;
         _image = image;
         _generation = options.Generation;
         _savedIndex = image.AppliedIndex;
+        _windowTerm = image.AppliedTerm;
         Oracle = new(this, options.TimeProvider);
     }
 
@@ -154,6 +161,7 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
                 image = ApplyLocked(image, entry, ref ended);
             after = image.State;
             Volatile.Write(ref _image, image);
+            NoteFollowedLocked();
             servingChanged = UpdateServingLocked();
         }
 
@@ -172,12 +180,13 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
         {
             leaderChanged = _status?.Leader != status.Leader;
             Volatile.Write(ref _status, status);
+            if (status.Leader is { } other && other != Replica)
+                _firstFollowedTerm ??= status.Term;
+            NoteFollowedLocked();
             servingChanged = UpdateServingLocked();
             GiveUpProposalsLocked(status, ref ended);
         }
 
-        if (status.Leader is { } other && other != Replica)
-            Oracle.NoteOtherLeader();
         EndProposals(ended);
         if (servingChanged)
             AfterServingChange(servingChanged);
@@ -205,6 +214,8 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
             Volatile.Write(ref _image, image);
             _generation = generation;
             _savedIndex = index;
+            _windowTerm = image.AppliedTerm;
+            NoteFollowedLocked();
             servingChanged = UpdateServingLocked();
             // The snapshot does not show which of this replica's proposals it includes.
             foreach (Proposal proposal in _proposals.Values)
@@ -274,7 +285,11 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
                 Timestamp window = image.OracleWindow;
                 image = image.Apply(MetadataCommand.Read(ref reader), out MetadataOutcome outcome);
                 if (image.OracleWindow != window)
+                {
+                    _windowTerm = entry.Term;
                     Oracle.NoteWindow(window, image.OracleWindow);
+                }
+
                 if (proposer == Replica && _proposals.TryGetValue(sequence, out Proposal? own) && own.Term == entry.Term)
                 {
                     _proposals.Remove(sequence);
@@ -289,6 +304,14 @@ internal sealed partial class MetadataReplica : IRaftStateMachine, IOracleGroup,
 
         LoseProposalsLocked(entry.Index, ref ended);
         return image with { AppliedIndex = entry.Index, AppliedTerm = entry.Term };
+    }
+
+    // Another leader defines the cluster's time only once it has stored a window (R01). If the first leader after a night's downtime is
+    // deposed before that, the stored time is still the evening's, and the next one has to step forward in its place.
+    private void NoteFollowedLocked()
+    {
+        if (_firstFollowedTerm is { } first && _windowTerm >= first)
+            Oracle.NoteOtherLeader();
     }
 
     /// <summary>
