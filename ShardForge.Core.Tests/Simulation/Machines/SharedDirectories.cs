@@ -1,5 +1,6 @@
 using System.IO.Pipes;
 using System.Net;
+using System.Runtime.CompilerServices;
 using ShardForge.Admin;
 using ShardForge.Network;
 using ShardForge.Node;
@@ -12,6 +13,8 @@ namespace ShardForge.Tests.Simulation;
 internal static class SharedDirectories
 {
     private const int PipePort = 7401;
+
+    private static readonly ConditionalWeakTable<object, ITransportListener> s_ports = [];
 
     private static ITransport Transport => Scheduler.Current.Process.Transport!;
 
@@ -26,8 +29,10 @@ internal static class SharedDirectories
     [Hook(typeof(LocalPipe), nameof(LocalPipe.TryOpen))]
     public static LocalPipe? OpenPipe(Func<PipeStream, Task> serve, object findAddresses, string nodeId, object logger)
     {
-        Report.Watch(AcceptAsync(Transport.Listen(new IPEndPoint(IPAddress.Any, PipePort))));
-        return null;
+        // The result only stands for the listener until ClosePipe.
+        LocalPipe handle = (LocalPipe)RuntimeHelpers.GetUninitializedObject(typeof(LocalPipe));
+        Report.Watch(AcceptAsync(s_ports.GetValue(handle, static _ => Transport.Listen(new IPEndPoint(IPAddress.Any, PipePort)))));
+        return handle;
 
         async Task AcceptAsync(ITransportListener port)
         {
@@ -40,6 +45,14 @@ internal static class SharedDirectories
             await using (pipe)
                 await serve(pipe);
         }
+    }
+
+    [Hook(typeof(LocalPipe), nameof(LocalPipe.DisposeAsync))]
+    public static ValueTask ClosePipe(object handle)
+    {
+        if (s_ports.TryGetValue(handle, out ITransportListener? port))
+            port.Dispose();
+        return default;
     }
 
     [Hook(typeof(LocalPipe), nameof(LocalPipe.TryConnectAsync))]
