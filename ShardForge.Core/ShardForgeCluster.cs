@@ -468,7 +468,7 @@ public sealed partial class ShardForgeCluster : ITransactionalStore, IAsyncDispo
     /// <remarks>
     /// The database stays online. Calls for keys that move wait until the new shard has its leader; open scans and transactions continue
     /// across both halves. How long it takes depends on the storage engine: the default one links the files instead of copying them. See
-    /// <c>docs/sharding.md</c>.
+    /// <c>docs/scaling.md</c>.
     /// </remarks>
     public Task<int> SplitShardAsync(int shardId, CancellationToken cancellationToken = default) =>
         Audit.RunAsync(new() { Command = AdminCommand.SplitShard, Shard = shardId },
