@@ -32,6 +32,7 @@ public sealed class LocalAdvisoryLockTests
     {
         await _holder.DisposeAsync();
         await _waiting.WaitAsync(SqlCalls.Limit);
+        _waiting.Dispose();
         await _waiter.DisposeAsync();
         await _cluster.DisposeAsync();
     }
