@@ -226,7 +226,9 @@ public sealed class ColocationTests
     [Test]
     public async Task Rows_indexes_sequences_and_advisory_locks_are_stored_in_the_home()
     {
-        await using ShardForgeCluster node = await OpenAsync();
+        // A single storage node would keep the lock in its memory.
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 2, Durable = false });
+        ShardForgeCluster node = cluster[0];
         await node.RunAsync("create database shop");
         await using ShardForgeConnection holder = await node.Sql.ForDatabase("shop").OpenConnectionAsync();
         await holder.RunAsync(Shop);
