@@ -74,7 +74,11 @@ public sealed class ClockJumpTests
             "a consumer goes on from where it was in the evening");
         Assert.That(seen[1].Age.Duration(), Is.LessThan(TimeSpan.FromMinutes(2)));
         await UntilAsync(() => !ClockProblems(cluster[0]).Any(), "the clocks agree");
-        Assert.That(Text(await cluster[0].GetAsync(Bytes("k"), new ReadOptions { At = clock.GetUtcNow() })), Is.EqualTo("morning"));
+
+        // A second election during the start puts the timestamps up to one window of the oracle ahead of the clock.
+        await HealthWaits.EventuallyAsync(
+            async () => Text(await cluster[0].GetAsync(Bytes("k"), new ReadOptions { At = clock.GetUtcNow() })) == "morning",
+            "a read by the wall clock finds the morning's value");
     }
 
     [Test]
