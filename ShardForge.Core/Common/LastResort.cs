@@ -55,7 +55,18 @@ internal static class LastResort
     public static Action Guard(Action work) => () => Run(work);
 
     /// <summary>Creates a background thread, which the caller starts.</summary>
-    public static Thread NewThread(string name, Action run) => new(() => Run(run)) { Name = name, IsBackground = true };
+    public static Thread NewThread(string name, Action run)
+    {
+        // The runtime allocates when a thread ends, where nothing can catch a full heap. So the thread first waits for free memory.
+        Action probe = static () => GC.KeepAlive(new byte[16 * 1024]);
+        return new(RunToEnd) { Name = name, IsBackground = true };
+
+        void RunToEnd()
+        {
+            Run(run);
+            FullHeap.KeepRunning(probe);
+        }
+    }
 
     /// <summary>Creates a timer that fires once, unless it is changed.</summary>
     /// <param name="time">The clock.</param>
