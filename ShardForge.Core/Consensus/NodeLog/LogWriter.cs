@@ -104,8 +104,13 @@ internal sealed partial class LogWriter
     }
 
     /// <summary>Returns the free space that the accepted records need with one more command, and with room for a drop after them.</summary>
-    public long NeededFor(long bytes) => _queue.WaitingBytes + bytes + (2 * CommandReserveBytes) - AllocatedBytes is > 0 and long lacking
-        ? lacking + _options.FirstSegmentBytes + _options.StartBytes : 0;
+    public long NeededFor(long bytes)
+    {
+        // The reserve is that of the last segment. No further one is requested while a small one is ready, so waiting for it would not end.
+        long reserved = _supply.ReadyBytes is > 0 and long ready ? Math.Min(_options.ReserveBytes, ready / 4) : CommandReserveBytes;
+        long lacking = _queue.WaitingBytes + bytes + (2 * reserved) - AllocatedBytes;
+        return lacking > 0 ? lacking + _options.FirstSegmentBytes + _options.StartBytes : 0;
+    }
 
     /// <summary>Refuses a command whose segments would not fit on the disk, because no record of its replica could pass it (R34).</summary>
     public void RequireSpaceFor(long bytes)
