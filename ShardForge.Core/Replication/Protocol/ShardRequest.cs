@@ -211,6 +211,9 @@ internal sealed record ValidateRequest : ReadRequest
     public IReadOnlyList<ReadOnlyMemory<byte>> ReadKeys { get; init; } = [];
 
     public IReadOnlyList<KeyRange> ReadRanges { get; init; } = [];
+
+    /// <summary>Whether others wait for this commit, so that the router waits only briefly for a lock (R270). It is not sent.</summary>
+    public bool HoldsSystemRows { get; init; }
 }
 
 /// <summary>

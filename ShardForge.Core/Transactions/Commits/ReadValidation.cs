@@ -14,6 +14,9 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
     private readonly CommitSpec _spec = spec;
     private readonly Timestamp _commit = commit;
 
+    /// <inheritdoc cref="ValidateRequest.HoldsSystemRows"/>
+    public bool HoldsSystemRows { get; init; }
+
     /// <summary>Returns whether no other transaction has changed some keys and ranges between two timestamps. False if in doubt.</summary>
     public static async Task<bool> IsUnchangedAsync(TransactionContext context, OperationId transaction,
         IReadOnlyList<ReadOnlyMemory<byte>> keys, IReadOnlyList<PlacedRange> ranges, (Timestamp From, Timestamp To) time,
@@ -77,7 +80,10 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
     private IEnumerable<ReadValidation> ListEarlier() => _spec.ReadSince.Zip(_spec.ReadKeys)
         .GroupBy(static read => read.First, static read => read.Second)
         .Select(keys => new ReadValidation(
-            _context, _spec with { Start = keys.Key, ReadKeys = [.. keys], ReadSince = [], ReadRanges = [] }, _commit));
+            _context, _spec with { Start = keys.Key, ReadKeys = [.. keys], ReadSince = [], ReadRanges = [] }, _commit)
+        {
+            HoldsSystemRows = HoldsSystemRows,
+        });
 
     private Dictionary<ShardRoute, (List<ReadOnlyMemory<byte>> Keys, List<KeyRange> Ranges)> GroupReads(ShardMap map)
     {
@@ -111,6 +117,7 @@ internal sealed class ReadValidation(TransactionContext context, CommitSpec spec
             ReadKeys = keys,
             ReadRanges = ranges,
             RollbackWaitsMax = _spec.RollbackWaitsMax,
+            HoldsSystemRows = HoldsSystemRows,
         };
         ShardResponse response = await _context.Router.ReadAsync(request,
             (_, map) => map.Find(shard.Shard, shard.Epoch), deadline).ConfigureAwait(false);

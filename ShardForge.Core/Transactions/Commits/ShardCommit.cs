@@ -258,7 +258,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     // The system rows are locked by now, and all databases would wait for them while the validation waits for a lost shard (R270).
     private async ValueTask ValidateAsync(Timestamp commit, Attempt attempt)
     {
-        ReadValidation validation = new(context, spec, commit);
+        ReadValidation validation = new(context, spec, commit) { HoldsSystemRows = _plan.PrimaryGoesLast };
         if (!_plan.PrimaryGoesLast || spec.ShardLost.CanBeCanceled || WatchReads() is not { } watch)
         {
             await validation.RunAsync(attempt.Deadline).ConfigureAwait(false);
