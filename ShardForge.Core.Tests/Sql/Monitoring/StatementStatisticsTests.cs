@@ -222,7 +222,7 @@ public sealed class StatementStatisticsTests
             Does.Match(@"^public\tlarge\t50\t\d{3,}\t0\s+public\tsmall\t0\t0\t0"));
         ToolRun events = null!;
         await SqlCalls.UntilAsync(async () => (events = await ToolRun.CallAsync("events", "--data", data)).Code == 0, "all events");
-        Assert.That(events.Output, Does.Match(@"\tddl\tshardforge\tn1\t[\d.]+\tcreate table large \(id"));
+        Assert.That(events.Output, Does.Match(@"\tddl\tshardforge\tn1\tshardforge\t[\d.]+\tcreate table large \(id"));
         using JsonDocument one =
             JsonDocument.Parse(await ToolRun.ReadAsync("statements", "list", "--limit", "1", "--json", "--data", data));
         Assert.That(one.RootElement.EnumerateArray().Single().GetProperty("calls").GetInt64(), Is.EqualTo(1));
