@@ -62,9 +62,6 @@ internal sealed class RoutedCall
     /// </summary>
     public const int OverloadRoundsMax = 8;
 
-    /// <summary>The number of waits for a lock that take about two seconds.</summary>
-    public const int BriefWaitCount = 72;
-
     private HashSet<string>? _askedThisRound;           // most calls ask one node only
 
     public CallState State { get; private set; }
@@ -144,8 +141,7 @@ internal sealed class RoutedCall
         if (isDecided)
             State = CallState.Ready;
         else if (response.Status == ShardStatus.Locked && request is ValidateRequest validate
-                && (!LockRecord.IsOlder(validate.Age, validate.Transaction, response.Lock!)
-                    || (validate.HoldsSystemRows && LockWaitCount >= BriefWaitCount)))
+                && !LockRecord.IsOlder(validate.Age, validate.Transaction, response.Lock!))
             State = CallState.Answered;
         else if (response.Status == ShardStatus.Locked && request is WriteRequest { Step: WriteStep.Prewrite } prewrite
                 && !LockRecord.IsOlder(prewrite.Age, prewrite.Id, response.Lock!) && !HasReadThrough(prewrite, response))

@@ -21,6 +21,7 @@ internal sealed partial class Router(RouterOptions options)
 
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(50)),
         s_lockBackoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(32));
+    private static readonly TimeSpan s_briefLockWait = TimeSpan.FromSeconds(2);
     private readonly RouterOptions _options = options;
     private readonly CircuitBreaker _breaker = new(options.TimeProvider);
     private readonly ConcurrentDictionary<ShardId, string> _leaders = new();
@@ -127,6 +128,9 @@ internal sealed partial class Router(RouterOptions options)
         ShardRoute? route = null;
         string target = _options.NodeId;
         bool hasLeftNode = false;
+
+        // The limit for one lock while others wait for this call (R270). The lock's owner or its primary may be in a lost shard.
+        Deadline? brief = null;
         try
         {
             ShardMap map = await GetMapAsync(deadline).ConfigureAwait(false);
@@ -177,11 +181,17 @@ internal sealed partial class Router(RouterOptions options)
                 first = null;
                 if (call.State == CallState.LockMet)
                 {
+                    if (request is ValidateRequest { HoldsSystemRows: true })
+                        brief ??= new Deadline(s_briefLockWait, _options.TimeProvider, deadline.Token);
                     DecidedTransaction? decided =
-                        await ExamineLockAsync(response!, resolve: request is WriteRequest, deadline).ConfigureAwait(false);
+                        await ExamineLockAsync(response!, resolve: request is WriteRequest, brief ?? deadline).ConfigureAwait(false);
                     call.OnLockExamined(request, response!, decided is not null);
                     if (decided is { } transaction)
+                    {
                         request = ReadThrough(request, transaction);
+                        brief?.Dispose();
+                        brief = null;
+                    }
                 }
 
                 switch (call.State)
@@ -204,7 +214,7 @@ internal sealed partial class Router(RouterOptions options)
                         break;
                     case CallState.LockWait:
                         // The write holds no latch while it waits, and is evaluated again from the start (R12).
-                        await DelayAsync(s_lockBackoff, call.LockWaitCount, deadline).ConfigureAwait(false);
+                        await DelayAsync(s_lockBackoff, call.LockWaitCount, brief ?? deadline).ConfigureAwait(false);
                         break;
                     case CallState.MapOutdated:
                         map = await RefreshAsync(map, deadline).ConfigureAwait(false);
@@ -215,6 +225,12 @@ internal sealed partial class Router(RouterOptions options)
                         break;
                 }
             }
+        }
+        catch (OperationCanceledException)
+            when (brief is { Token.IsCancellationRequested: true } && !deadline.Token.IsCancellationRequested)
+        {
+            throw new TransactionConflictException(
+                $"Conflict in shard {route!.Shard}: what was read is locked by a commit that is not decided. Nothing was written.");
         }
         catch (OperationCanceledException error)
         {
@@ -234,6 +250,10 @@ internal sealed partial class Router(RouterOptions options)
             if (hasLeftNode)
                 Abandon(write, deadline);
             throw RouterErrors.OutcomeUnknown(write, route, target, call, "This node ran out of memory.", Locks);
+        }
+        finally
+        {
+            brief?.Dispose();
         }
     }
 
