@@ -222,6 +222,7 @@ public sealed class EmptyingFullDiskTests
             StorageEngine = StorageEngines.Lsm(),
         });
         await cluster[0].RunAsync(Load("big"));
+        await cluster[0].UntilPublishedAsync();
         await cluster[0].Admin.CompactAsync();
         FaultyFileSystem disk = cluster.FilesOf(0);
         await SqlCalls.UntilAsync(() => Task.FromResult(HasReserve(cluster, node: 0)), "the node has its reserve");
