@@ -25,6 +25,7 @@ internal sealed class ReplicaPurge(
     private const long RangeBytesMax = 256 * 1024 * 1024;
 
     private static readonly TimeSpan s_look = TimeSpan.FromMilliseconds(100), s_recordsLook = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan s_pauseMax = TimeSpan.FromDays(1);
 
     private long? _foundRecordsAt;
     private LogIndex? _rewrittenAt;
@@ -71,6 +72,7 @@ internal sealed class ReplicaPurge(
 
     private Task RewriteAsync(ShardReplica replica, CancellationToken end)
     {
+        RateLimiter rate = RateLimiter.WithoutFirstBurst(order.BytesPerSecond);
         long begun = Stopwatch.GetTimestamp();
         waitsFor(null);
         return replica.Versions.PurgeAsync(Math.Min(order.BytesPerSecond, RangeBytesMax), PauseAsync, waitsFor, end);
@@ -78,8 +80,10 @@ internal sealed class ReplicaPurge(
         async Task PauseAsync(long bytes)
         {
             rewritten(bytes);
-            double seconds = ((double)bytes / order.BytesPerSecond) - Stopwatch.GetElapsedTime(begun).TotalSeconds;
-            await Task.Delay(TimeSpan.FromSeconds(Math.Clamp(seconds, 0, TimeSpan.SecondsPerDay)), end).ConfigureAwait(false);
+
+            // The bytes count from the start of their range, so that the time of the rewriting shortens the pause.
+            rate.Take(bytes, begun);
+            await rate.WaitAsync(bytes: 0, s_pauseMax, end).ConfigureAwait(false);
             while (core.Config.ColdStorage is { BringBack: false, After: var after } && after < TimeSpan.MaxValue
                 && replica.Engine is LsmEngine engine && engine.Cold.FindOld(DateTimeOffset.MinValue) is not null)
             {
