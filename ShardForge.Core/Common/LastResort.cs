@@ -10,6 +10,8 @@ namespace ShardForge.Common;
 /// </remarks>
 internal static class LastResort
 {
+    private const int EndBytes = 16 * 1024, EndWaitMillisecondsMax = 30_000;
+
     private static volatile Exception? s_last;
     private static int s_count;
 
@@ -57,14 +59,12 @@ internal static class LastResort
     /// <summary>Creates a background thread, which the caller starts.</summary>
     public static Thread NewThread(string name, Action run)
     {
-        // The runtime allocates when a thread ends, where nothing can catch a full heap. So the thread first waits for free memory.
-        Action probe = static () => GC.KeepAlive(new byte[16 * 1024]);
         return new(RunToEnd) { Name = name, IsBackground = true };
 
         void RunToEnd()
         {
             Run(run);
-            FullHeap.KeepRunning(probe);
+            WaitForRoomToEnd();
         }
     }
 
@@ -93,5 +93,23 @@ internal static class LastResort
         if (task.IsCompletedSuccessfully)
             return;
         FullHeap.Retry(task, static task => task.ConfigureAwait(false).GetAwaiter().UnsafeOnCompleted(Guard(task.GetAwaiter().GetResult)));
+    }
+
+    // The runtime allocates when a thread ends, where nothing can catch a full heap. So the thread first waits for free memory. The wait is
+    // bounded, because whoever joins the thread may be the one that holds the memory.
+    private static void WaitForRoomToEnd()
+    {
+        for (long limit = Environment.TickCount64 + EndWaitMillisecondsMax; Environment.TickCount64 < limit; FullHeap.Pause())
+        {
+            try
+            {
+                GC.KeepAlive(new byte[EndBytes]);
+                return;
+            }
+            catch (OutOfMemoryException)
+            {
+                // The heap is still full.
+            }
+        }
     }
 }
