@@ -5,6 +5,8 @@ namespace ShardForge.Cli.Import;
 /// <summary>Reads the rows of a CSV file (RFC 4180), and tracks their line numbers.</summary>
 /// <remarks>
 /// The reader is lenient: it accepts spaces around quotes and any line ending. A quote inside an unquoted cell is an ordinary character.
+/// It is no library's, because an import must report each bad line: at a misplaced quote, Sep 0.18 silently joins rows, and
+/// Sylvan.Data.Csv 1.4 either does the same or cannot read on.
 /// </remarks>
 /// <param name="text">The file.</param>
 /// <param name="separator">The cell separator.</param>
