@@ -1,3 +1,4 @@
+using ShardForge.Metadata.Members;
 using ShardForge.Testing;
 using static ShardForge.Tests.Cluster.TestData;
 
@@ -71,9 +72,47 @@ public sealed class MembershipTests
 
     [Category("Slow")]
     [Test]
-    public async Task A_permanently_down_node_can_be_removed()
+    public async Task A_removed_node_is_missed_until_the_others_have_restarted()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await cluster.KillAsync(2);
+        await cluster[0].RemoveNodeAsync("node-3").WaitAsync(TimeSpan.FromSeconds(30));
+        await UntilAsync(
+            () => cluster[0].GetStatus().Problems.Any(static problem => problem.Contains("has not joined", StringComparison.Ordinal)),
+            "the first node to miss a listed one");
+
+        await Task.WhenAll(cluster.StopAsync(0), cluster.StopAsync(1));
+        await Task.WhenAll(cluster.RestartAsync(0), cluster.RestartAsync(1));
+        await UntilAsync(() => cluster[0].GetStatus().Health == ClusterHealth.Healthy, "a healthy cluster of two");
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task A_removed_node_restarts_as_a_new_one()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
+        await using SteadyWriter writer = new(cluster);
+        await writer.AdvanceAsync(20);
+        await cluster.KillAsync(2);
+        await cluster[0].RemoveNodeAsync("node-3").WaitAsync(TimeSpan.FromSeconds(30));
+
+        await cluster.RestartAsync(2);
+        await UntilPlacedAsync(cluster, 0, replicas: 3, metadataReplicas: 3);
+        await writer.CheckAsync(2);
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task A_permanently_down_node_of_Members_can_be_removed()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
+        {
+            Configure = static (_, config) => config with
+            {
+                StorageNodes = null,
+                Members = ListedNode.ParseList(config.StorageNodes!).ToDictionary(static node => node.Name, static node => node.Address),
+            },
+        });
         await using SteadyWriter writer = new(cluster);
         await writer.AdvanceAsync(20);
         await cluster.KillAsync(2);

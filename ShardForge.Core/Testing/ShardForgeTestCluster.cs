@@ -3,6 +3,7 @@ using System.Net;
 using System.Security.Cryptography;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
+using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Node;
 using ShardForge.Routing;
@@ -17,6 +18,8 @@ namespace ShardForge.Testing;
 /// <remarks>
 /// <para>A node serves when it is up and reaches a leader of every shard that has a majority of its replicas up. Kill, PowerCut and Stop
 /// of a dead node do nothing.</para>
+/// <para>The nodes are set up with <see cref="ShardForgeConfig.StorageNodes"/>. At each start, a node gets a list with itself and all
+/// storage nodes that have not been removed.</para>
 /// <para>A kill simulates a process crash: data passed to the operating system survives, and data in the process is lost. A power cut also
 /// loses data that was not fsynced, as the seed decides. By default an fsync does not reach the disk, which makes a test cluster faster
 /// than a real one (<see cref="ShardForgeTestClusterOptions.FlushesReachDisk"/>).</para>
@@ -52,14 +55,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         _transport = options.Transport == TestTransport.Tcp ? new TcpTransport() : new InMemoryTransport(new InMemoryNetwork());
         bool needsFiles = options.Durable || !options.StorageEngine.UsesFileSystem;
         _folder = needsFiles ? Directory.CreateTempSubdirectory("shardforge-cluster-").FullName : null;
-        Dictionary<string, EndPoint> members = new(StringComparer.Ordinal);
         int[] ports = options.Transport == TestTransport.Tcp ? FreePorts(options.Nodes) : [.. Enumerable.Range(1, options.Nodes)];
-        for (int i = 0; i < options.Nodes; i++)
-            members.Add(NameOf(i), new IPEndPoint(IPAddress.Loopback, ports[i]));
-
-        _nodes = new TestNode[options.Nodes];
-        for (int i = 0; i < _nodes.Length; i++)
-            _nodes[i] = NewNode(i, (IPEndPoint)members[NameOf(i)], members, []);
+        _nodes = [.. ports.Select((port, index) => NewNode(index, new IPEndPoint(IPAddress.Loopback, port)))];
     }
 
     /// <summary>Number of nodes, up or down.</summary>
@@ -117,9 +114,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             int index = _nodes.Length;
             if (index >= NodesMax)
                 throw new InvalidOperationException($"There are {index} nodes already; more are not possible.");
-            IPEndPoint address = new(IPAddress.Loopback, _options.Transport == TestTransport.Tcp ? FreePorts(1)[0] : index + 1);
-            EndPoint[] join = [.. _nodes.Where(static node => !node.IsClient).Select(static node => node.Address)];
-            added = NewNode(index, address, new Dictionary<string, EndPoint>(StringComparer.Ordinal), join, isClient);
+            added = NewNode(index,
+                isClient ? null : new IPEndPoint(IPAddress.Loopback, _options.Transport == TestTransport.Tcp ? FreePorts(1)[0] : index + 1));
             _nodes = [.. _nodes, added];
         }
 
@@ -332,8 +328,17 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             node.Cluster?.Node.ReloadElectionSlack();
     }
 
-    private TestNode NewNode(
-        int index, IPEndPoint address, IReadOnlyDictionary<string, EndPoint> members, IReadOnlyList<EndPoint> join, bool isClient = false)
+    /// <summary>The list that an operator would give a node that starts now: its own entry, and all others that are not removed.</summary>
+    private string StorageNodesFor(TestNode starting)
+    {
+        TestNode[] nodes = _nodes;
+        ClusterState? state = nodes.Select(static node => node.LastKnown).MaxBy(static known => known?.Version);
+        return string.Join(',', nodes
+            .Where(node => !node.IsClient && (node == starting || state?.FindNode(NameOf(node.Index)) is not { IsRemoved: true }))
+            .Select(static node => $"{NameOf(node.Index)}={node.Address}"));
+    }
+
+    private TestNode NewNode(int index, IPEndPoint? address)
     {
         string home = _folder ?? Path.GetFullPath("/shardforge");
         IFileSystem inner = _folder is null ? new InMemoryFileSystem() : PhysicalFileSystem.Instance;
@@ -343,14 +348,11 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             ClusterName = "test",
             NodeId = NameOf(index),
             DataDirectory = Path.Combine(home, NameOf(index)),
-            ListenEndPoint = isClient ? null : address,
+            ListenEndPoint = address,
             ClusterSecret = _secret,
-            Members = members,
-            Join = isClient ? [] : join,
-            StorageNodes = isClient ? string.Join(',', join.Select(static (seed, i) => $"seed-{i}={seed}")) : null,
             ShardCount = _options.ShardCount,
             HistoryWindow = _options.HistoryWindow,
-            ReplicationFactor = join.Count == 0 ? _options.ReplicationFactor : null,
+            ReplicationFactor = _options.ReplicationFactor,
             PartitionRule = _options.PartitionRule,
             OperationTimeout = _options.OperationTimeout,
             MaxShardBytes = _options.MaxShardBytes,
@@ -427,6 +429,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     {
         private readonly SemaphoreSlim _turn = new(1, 1);
         private volatile ShardForgeCluster? _cluster;
+        private volatile ClusterState? _knownAtEnd;
         private int _run;
 
         public int Index => index;
@@ -440,6 +443,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         public EndPoint Address => config.ListenEndPoint!;
 
         public ShardForgeCluster? Cluster => _cluster;
+
+        public ClusterState? LastKnown => _cluster?.Node.Metadata.LastKnown ?? _knownAtEnd;
 
         private int Port => PrivateListener.DefaultPort + index;
 
@@ -470,6 +475,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     throw new InvalidOperationException($"Node {index} is running.");
                 ShardForgeConfig labelled = config with
                 {
+                    StorageNodes = owner.StorageNodesFor(this),
                     Labels = owner._options.LabelsOf?.Invoke(index) ?? config.Labels,
                     StorageEngine = owner._options.StorageEngineOf?.Invoke(index) ?? config.StorageEngine,
                 };
@@ -478,6 +484,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 _cluster = await ShardForgeCluster.OpenWithoutWaitAsync(labelled, new NodeEnvironment
                 {
                     FileSystem = files,
+                    HostName = config.NodeId,
                     Transport = new PausableTransport(new FaultyTransport(owner._transport, owner._faults, index), Pause),
                     EncryptsLinks = false,
                     Timers = Pause,
@@ -548,6 +555,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                 if (_cluster is not null)
                     throw new InvalidOperationException($"Node {index} is running. Kill or stop it first.");
                 files.DeleteDirectory(config.DataDirectory!);
+                _knownAtEnd = null;
             }
             finally
             {
@@ -562,6 +570,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             {
                 if (_cluster is not { } cluster)
                     return;
+                _knownAtEnd = LastKnown;
                 _cluster = null;
 
                 // A paused node that is killed must not get to send or log what it had held back.
