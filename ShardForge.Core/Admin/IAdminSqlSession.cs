@@ -23,8 +23,7 @@ public interface IAdminSqlSession : IAsyncDisposable
     /// <returns>The same as <see cref="RunAsync"/>.</returns>
     /// <exception cref="Sql.ShardForgeSqlException">The statement failed. The rest of the data may not have been read.</exception>
     IAsyncEnumerable<SqlPart> CopyFromAsync(
-        string statement, IAsyncEnumerable<ReadOnlyMemory<byte>> data, CancellationToken cancellationToken = default) =>
-        throw new NotSupportedException("This session cannot take data for COPY.");
+        string statement, IAsyncEnumerable<ReadOnlyMemory<byte>> data, CancellationToken cancellationToken = default);
 
     /// <summary>Runs statements as <see cref="RunAsync"/> does, among which may be <c>COPY … TO STDOUT</c>.</summary>
     /// <param name="text">The statements, separated by semicolons.</param>

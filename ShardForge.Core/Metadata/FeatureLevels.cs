@@ -44,12 +44,6 @@ internal static class FeatureLevels
     /// <summary>Stored texts with OLD or NEW in RETURNING, or with the forms of MERGE that PostgreSQL 17 has added.</summary>
     public const int ReturnedVersions = Release07;
 
-    /// <summary>Commit timestamps that are rounded up to the next one that the oracle can issue (R174).</summary>
-    public const int SpacedCommits = Release06;
-
-    /// <summary>SSTables of format 3, with a partitioned index and the bounds of their timestamps. Snapshots carry them.</summary>
-    public const int PartitionedTables = Release06;
-
     /// <summary>No link between nodes is plain. Below this level, a node falls back to one for a peer of version 0.6.</summary>
     public const int EncryptedLinks = Release07;
 

@@ -1,6 +1,6 @@
 namespace ShardForge.Storage;
 
-/// <summary>Settings of the in-memory engine (<see cref="StorageEngines.InMemory()"/>).</summary>
+/// <summary>Settings of the in-memory engine (<see cref="StorageEngines.InMemory"/>).</summary>
 public sealed record MemoryOptions
 {
     /// <summary>

@@ -1,6 +1,6 @@
 namespace ShardForge.Storage;
 
-/// <summary>Settings of the SQLite engine (<see cref="StorageEngines.Sqlite()"/>).</summary>
+/// <summary>Settings of the SQLite engine (<see cref="StorageEngines.Sqlite"/>).</summary>
 public sealed record SqliteOptions
 {
     internal const int DefaultPageCacheBytes = 4 * 1024 * 1024;

@@ -4,9 +4,6 @@ namespace ShardForge.Storage;
 
 public static partial class StorageEngines
 {
-    /// <summary>Returns a factory for the in-memory engine with default settings.</summary>
-    public static IStorageEngineFactory InMemory() => InMemory(null);
-
     /// <summary>Returns a factory for the in-memory engine.</summary>
     /// <remarks>
     /// With a directory the engine is still durable. Standalone, it writes a redo log and periodic full images. Inside a node, it relies on
@@ -14,5 +11,5 @@ public static partial class StorageEngines
     /// </remarks>
     /// <param name="options">The settings, or null for the defaults.</param>
     /// <exception cref="ConfigurationException">A setting is out of its range.</exception>
-    public static IStorageEngineFactory InMemory(MemoryOptions? options) => new MemoryEngineFactory(options ?? new MemoryOptions());
+    public static IStorageEngineFactory InMemory(MemoryOptions? options = null) => new MemoryEngineFactory(options ?? new MemoryOptions());
 }

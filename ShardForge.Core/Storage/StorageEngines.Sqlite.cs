@@ -4,9 +4,6 @@ namespace ShardForge.Storage;
 
 public static partial class StorageEngines
 {
-    /// <summary>Returns a factory for the SQLite engine with default settings.</summary>
-    public static IStorageEngineFactory Sqlite() => Sqlite(null);
-
     /// <summary>
     /// Returns a factory for the SQLite engine, which keeps one database file in WAL mode. Without a directory it uses a temporary one.
     /// </summary>
@@ -16,5 +13,5 @@ public static partial class StorageEngines
     /// </remarks>
     /// <param name="options">The settings, or null for the defaults.</param>
     /// <exception cref="ConfigurationException">A setting is out of its range.</exception>
-    public static IStorageEngineFactory Sqlite(SqliteOptions? options) => new SqliteEngineFactory(options ?? new SqliteOptions());
+    public static IStorageEngineFactory Sqlite(SqliteOptions? options = null) => new SqliteEngineFactory(options ?? new SqliteOptions());
 }
