@@ -99,7 +99,7 @@ public sealed partial class FirstHourTests
             """);
         Assert.That(await _terminal.RunAsync($"curl -fs http://127.0.0.1:{_ports}0/notes"), Is.EqualTo("[]"));
         Assert.That(
-            await _terminal.RunAsync("shardforge sql --data served --database app 'select count(*) from \"Notes\"'"), Is.EqualTo("0"));
+            await _terminal.RunAsync("shardforge sql --data served --database app 'select count(*) from \"Notes\"'"), Is.EqualTo("0\n"));
     }
 
     [Test]
