@@ -67,6 +67,17 @@ public sealed class StatementCostTests
     }
 
     [Test]
+    public async Task A_call_of_nextval_builds_no_row()
+    {
+        await _node.RunAsync("create sequence numbers");
+        AllocationMeter meter = new();
+        string last = await meter.RunAsync(() => _node.RunAsync("select max(nextval('numbers')) from generate_series(1, 20000)"));
+
+        Assert.That(last, Is.EqualTo("20000"));
+        Assert.That(meter.Bytes / 20_000, Is.LessThan(200));
+    }
+
+    [Test]
     public async Task Storing_an_array_takes_no_buffer_for_each_element()
     {
         await _node.RunAsync("create table lists (a int[])");

@@ -1,3 +1,4 @@
+using System.Runtime.CompilerServices;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Binder.Expressions;
 using ShardForge.Sql.Catalog;
@@ -15,7 +16,7 @@ namespace ShardForge.Sql.Executor.Operators;
 /// Calls a sequence function such as <c>nextval</c>, and returns one row with the result. The first argument, if any, is the sequence's
 /// OID.
 /// </summary>
-internal sealed class SequenceNode(string function, BoundExpression[] arguments, int slot) : PlanNode
+internal sealed class SequenceNode(string function, BoundExpression[] arguments, int slot) : PlanNode, ICallNode
 {
     /// <summary>The pseudo function name for reading a sequence as a table.</summary>
     public const string State = "Sequence Scan";
@@ -34,16 +35,20 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
     public override async IAsyncEnumerable<List<SqlValue[]>> RunAsync(StatementRun run, SqlValue[] seed)
     {
         SqlValue[] row = Copy(seed);
-        SqlValue[] values = Array.ConvertAll(arguments, argument => argument.Evaluate(seed, run));
-        row[slot] = Array.Exists(values, static value => value.IsNull) ? SqlValue.Null
-            : await CallAsync(values, row, run).ConfigureAwait(false);
+        row[slot] = await CallAsync(row, run).ConfigureAwait(false);
         yield return [row];
     }
 
-    private async ValueTask<SqlValue> CallAsync(SqlValue[] values, SqlValue[] row, StatementRun run)
+    public async ValueTask<SqlValue> CallAsync(SqlValue[] row, StatementRun run)
     {
+        InlineArray3<SqlValue> values = default;
+        bool hasNull = false;
+        for (int i = 0; i < arguments.Length; i++)
+            hasNull |= (values[i] = arguments[i].Evaluate(row, run)).IsNull;
+        if (hasNull)
+            return SqlValue.Null;
         IExecutorSession session = run.Session;
-        Sequence? sequence = values.Length == 0 ? null : Find((uint)values[0].Integer, run.Context);
+        Sequence? sequence = arguments.Length == 0 ? null : Find((uint)values[0].Integer, run.Context);
         switch (function)
         {
             case "nextval" or "setval" when session.Transaction.IsReadOnly && !SchemaNames.IsTemporary(sequence!.Schema):
@@ -51,7 +56,7 @@ internal sealed class SequenceNode(string function, BoundExpression[] arguments,
             case "nextval":
                 return SqlValue.From(await session.Sequences.NextAsync(sequence!, run.Cancellation).ConfigureAwait(false));
             case "setval":
-                SequenceState set = new(values[1].Integer, IsCalled: values.Length == 2 || values[2].Boolean);
+                SequenceState set = new(values[1].Integer, IsCalled: arguments.Length == 2 || values[2].Boolean);
                 await session.Sequences.SetAsync(sequence!, set, run.Context.Server!.Catalog, run.Cancellation).ConfigureAwait(false);
                 return values[1];
             case "currval" or "lastval":
