@@ -140,7 +140,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
     private async Task SweepAsync(
         KeyValuePair<byte[], byte[]>[] notes, long nowMilliseconds, ShardRoute[] lost, CancellationToken cancellationToken)
     {
-        SortedSet<byte[]> keys = new(ByteOrder.Instance);
+        List<byte[]> keys = [];
         List<StoredEntry> writes = [];
         List<byte[]> small = [];
         foreach ((byte[] note, byte[] prefix) in notes)
@@ -194,11 +194,18 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
             SystemTransactions.ForDrops, cancellationToken).ConfigureAwait(false);
     }
 
-    private Task FlushAsync(SortedSet<byte[]> keys, CancellationToken cancellationToken)
+    private Task FlushAsync(List<byte[]> keys, CancellationToken cancellationToken)
     {
+        // A key comes twice if an index and its table were both dropped.
         EntryBuffer entries = new();
-        foreach (byte[] key in keys)
-            entries.Add(key, []);
+        if (Enumerable.Range(1, Math.Max(0, keys.Count - 1)).Any(i => ByteOrder.Instance.Compare(keys[i - 1], keys[i]) > 0))
+            keys.Sort(ByteOrder.Instance);
+        for (int i = 0; i < keys.Count; i++)
+        {
+            if (i == 0 || !UniqueKeys.IsSame(keys[i - 1], keys[i]))
+                entries.Add(keys[i], []);
+        }
+
         keys.Clear();
         return BulkEntries.WriteAsync(_client.Context, entries, deletes: true, cancellationToken);
     }
@@ -248,55 +255,39 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         return _client.ScanAsync(range, new ScanOptions { Limit = NotesAtOnce }, cancellationToken).ToListAsync(cancellationToken);
     }
 
-    /// <summary>Deletes the keys of a range. The last ones stay in <paramref name="keys"/>, which the caller flushes.</summary>
-    /// <returns>The cost in bytes, or null if the range has turned out to be large, so that the rest of it is to be erased.</returns>
-    private async Task<long?> TryDeleteAsync(byte[] prefix, SortedSet<byte[]> keys, ShardRoute[] lost, CancellationToken cancellationToken)
+    /// <summary>Adds the keys of a range to the list, and deletes them if they are many. The caller deletes the rest.</summary>
+    /// <returns>The cost in bytes, or null if the range has turned out to be large, so that it is to be erased.</returns>
+    private async Task<long?> TryDeleteAsync(byte[] prefix, List<byte[]> keys, ShardRoute[] lost, CancellationToken cancellationToken)
     {
-        TransactionContext context = _client.Context;
-        long bytes = 0, bytesMax = FindBytesMax();
-        bool isMeasured = false;
-        await foreach ((byte[] key, byte[] value) in ScanAsync(prefix, lost, cancellationToken).ConfigureAwait(false))
+        long bytes = 0, bytesMax = _client.Context.IsAnyDiskFull() ? LargeBytesOnFullDisk : LargeBytes;
+        int before = keys.Count;
+        foreach (SlotRange slots in SlotsWithout(lost))
         {
-            bool isBatchFull = keys.Count + 1 >= KeysAtOnce;
-            if ((bytes += CostOf(key, value, bytesMax)) > bytesMax
-                || (isBatchFull && !isMeasured && await IsLargerAsync(prefix, bytesMax, lost, cancellationToken).ConfigureAwait(false)))
+            await foreach ((byte[] key, byte[] value) in _client
+                .ScanAsync(RowSnapshot.RangeOf(prefix) with { Slots = slots }, new ScanOptions(), cancellationToken).ConfigureAwait(false))
             {
-                keys.RemoveWhere(each => NamespaceKey.BytesOf(each).StartsWith(prefix));
-                return null;
-            }
+                if ((bytes += CostOf(key, value, bytesMax)) > bytesMax)
+                {
+                    keys.RemoveRange(before, keys.Count - before);
+                    return null;
+                }
 
-            keys.Add(key);
-            if (!isBatchFull)
-                continue;
-            isMeasured = true;
-            await FlushAsync(keys, cancellationToken).ConfigureAwait(false);
-            bytesMax = FindBytesMax();
+                keys.Add(key);
+            }
         }
 
+        if (keys.Count >= KeysAtOnce)
+            await FlushAsync(keys, cancellationToken).ConfigureAwait(false);
         return bytes;
-
-        long FindBytesMax() => context.IsAnyDiskFull() ? LargeBytesOnFullDisk : LargeBytes;
     }
 
     // On a full disk only the space counts.
     private static int CostOf(byte[] key, byte[] value, long bytesMax) =>
         key.Length + value.Length + (bytesMax == LargeBytes ? TombstoneCostBytes : 0);
 
-    // Reading ahead costs far less than tombstones for keys that are erased anyway.
-    private ValueTask<bool> IsLargerAsync(byte[] prefix, long bytesMax, ShardRoute[] lost, CancellationToken cancellationToken)
-    {
-        long bytes = 0;
-        return ScanAsync(prefix, lost, cancellationToken)
-            .AnyAsync(entry => (bytes += CostOf(entry.Key, entry.Value, bytesMax)) > bytesMax, cancellationToken);
-    }
-
-    private IAsyncEnumerable<KeyValuePair<byte[], byte[]>> ScanAsync(byte[] prefix, ShardRoute[] lost, CancellationToken cancellationToken)
-    {
-        IEnumerable<SlotRange> parts = lost.Length == 0 ? [SlotRange.All] : _client.Context.Router.Maps.Current!.Shards
-            .Where(shard => !Array.Exists(lost, each => each.Shard == shard.Shard)).Select(static shard => shard.Slots);
-        return parts.ToAsyncEnumerable().SelectMany(
-            slots => _client.ScanAsync(RowSnapshot.RangeOf(prefix) with { Slots = slots }, new ScanOptions(), cancellationToken));
-    }
+    private IEnumerable<SlotRange> SlotsWithout(ShardRoute[] lost) => lost.Length == 0 ? [SlotRange.All]
+        : _client.Context.Router.Maps.Current!.Shards.Where(shard => !Array.Exists(lost, each => each.Shard == shard.Shard))
+            .Select(static shard => shard.Slots);
 
     private ValueTask<ShardRoute[]> FindLostAsync(CancellationToken cancellationToken) =>
         SilentShards.FindAsync(_client.Context, _client.Context.Router.Maps.Current!.Shards, cancellationToken);
