@@ -3,7 +3,7 @@ using ShardForge.Tests.Sql.SchemaChanges;
 
 namespace ShardForge.Tests.Sql.Concurrency;
 
-/// <summary>A leader that locks many rows reads only those again that may have changed (R59).</summary>
+/// <summary>A leader that locks rows reads only those again that may have changed (R59).</summary>
 public sealed class ManyRowLockTests
 {
     private ShardForgeCluster _node = null!;
@@ -40,5 +40,18 @@ public sealed class ManyRowLockTests
         await using ShardForgeConnection session = await _node.OpenAsync("begin isolation level repeatable read; select count(*) from t");
         await _node.RunAsync(change);
         Assert.That(await session.RunAsync("select from t for update; delete from parent; commit").StateAsync(), Is.EqualTo(state));
+    }
+
+    [TestCase("update t set n = 5 where id = 170", "6")]
+    [TestCase("delete from t where id = 170", "")]
+    [TestCase("update t set id = 999 where id = 170", "")]
+    [TestCase("select from t where id = 170 for update", "1")]
+    public async Task A_single_row_is_read_again_if_its_holder_has_changed_it(string change, string answer)
+    {
+        await using ShardForgeConnection holder = await _node.OpenAsync($"begin; {change}");
+        Task<string> update = _node.RunAsync("with u as (update t set n = n + 1 where id = 170 returning n) table u");
+        await SqlCalls.UntilAsync(async () => await _node.RunAsync("select count(*) from pg_locks where not granted") == "1", "the wait");
+        await holder.RunAsync("commit");
+        Assert.That(await update.WaitAsync(SqlCalls.Limit), Is.EqualTo(answer));
     }
 }

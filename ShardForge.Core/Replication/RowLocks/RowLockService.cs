@@ -248,7 +248,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
                 continue;
             }
 
-            if (!isBlocked && results.Length >= RunKeysMin && FindUnchanged(leader, request, item) is { } unchanged)
+            if (!isBlocked && FindUnchanged(leader, request, item) is { } unchanged)
             {
                 results[i] = unchanged;
                 continue;
@@ -298,7 +298,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
     /// <remarks>The bound stands for the row's timestamp. It is at or below the transaction's start, which makes no difference between
     /// them. A prewrite or a staged write raises the bound before its lock goes, so the locks are looked at first.</remarks>
     private RowLockResult? FindUnchanged(LeaderState leader, RowLockRequest request, RowLockItem item) =>
-        request is { KnowsValues: true, Step: RowLockStep.Try } && request.Snapshot != Timestamp.Max && item.Keep == RowLockKeep.IfPresent
+        request.KnowsValues && request.Snapshot != Timestamp.Max && item.Keep == RowLockKeep.IfPresent
         && reads.HasOnlyVersions(item.Key, request.Transaction) && leader.Recent.Bound(KeyComparer.Hash(item.Key)) is var bound
         && bound <= Timestamp.Earlier(request.Snapshot, request.Start) ? new RowLockResult(RowLockOutcome.Present, Written: bound) : null;
 
