@@ -186,10 +186,29 @@ internal sealed class TransactionWrites(Limits limits)
     public KeyWrite[] ToArray()
     {
         KeyWrite[] writes = new KeyWrite[BufferedCount];
-        if (Current.Root is { } root)
+        if (_writes is null && Journal is { Count: > 0 } journal)
+            CopyTo(journal, writes);
+        else if (Current.Root is { } root)
             CopyTo(root, writes);
         return writes;
     }
+
+    // Nothing has needed the sorted map yet, so the commit does not build it.
+    private void CopyTo(WriteJournal journal, KeyWrite[] target)
+    {
+        int last = -1;
+        foreach (int at in journal.InKeyOrder())
+        {
+            (byte[] key, byte[]? value, _, _) = journal.Entries[at];
+            last += last >= 0 && target[last].Key.Span.SequenceEqual(key) ? 0 : 1;
+            target[last] = WriteOf(key, value);
+        }
+
+        Invariant.Check(last == target.Length - 1);
+    }
+
+    private KeyWrite WriteOf(byte[] key, byte[]? value) =>
+        value is null ? new KeyWrite(key, Value: null) : new KeyWrite(key, value) { LifeMilliseconds = LifeOf(value) };
 
     // Returns the unused rest of the target.
     private Span<KeyWrite> CopyTo(SortedMapNode node, Span<KeyWrite> target)
@@ -203,12 +222,7 @@ internal sealed class TransactionWrites(Limits limits)
 
         SortedMapEntry[] entries = ((SortedMapLeaf)node).Entries;
         for (int i = 0; i < node.Count; i++)
-        {
-            target[i] = entries[i].Value is { } value
-                ? new KeyWrite(entries[i].Key, value) { LifeMilliseconds = _lives?.GetValueOrDefault(value) ?? 0 }
-                : new KeyWrite(entries[i].Key, Value: null);
-        }
-
+            target[i] = WriteOf(entries[i].Key, entries[i].Value);
         return target[node.Count..];
     }
 

@@ -1,4 +1,5 @@
 using System.Buffers;
+using ShardForge.Common;
 using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Replication.RowLocks;
@@ -67,7 +68,7 @@ internal sealed record DrawnKeys(byte[] Numbers, ReadOnlyMemory<byte>[] Keys)
 /// </code></remarks>
 internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Blockers, int LockCount)
 {
-    private const int StandingFlag = 128;
+    private const int StandingFlag = 128, SpareBytesMax = 64 * 1024;
 
     /// <summary>The list that <see cref="RowLockRequest.ListedPrefix"/> has asked for, or null if the leader has made none.</summary>
     public ReadOnlyMemory<byte>[]? LockedKeys { get; init; }
@@ -79,7 +80,7 @@ internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Bloc
 
     public byte[] Encode()
     {
-        ArrayBufferWriter<byte> bytes = new(16 + (32 * Results.Length));
+        ArrayBufferWriter<byte> bytes = Spare<ArrayBufferWriter<byte>>.Take();
         ShardWriter writer = new(bytes);
         writer.Int32(LockCount);
         writer.Count(Results.Length);
@@ -104,7 +105,11 @@ internal sealed record RowLockAnswer(RowLockResult[] Results, OperationId[] Bloc
             writer.Keys(Drawn.Keys);
         }
 
-        return bytes.WrittenSpan.ToArray();
+        byte[] encoded = bytes.WrittenSpan.ToArray();
+        bytes.ResetWrittenCount();
+        if (bytes.Capacity <= SpareBytesMax)
+            Spare<ArrayBufferWriter<byte>>.Return(bytes);
+        return encoded;
     }
 
     private static RowLockAnswer Decode(ReadOnlySpan<byte> bytes)

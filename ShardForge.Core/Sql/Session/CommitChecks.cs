@@ -29,21 +29,19 @@ internal readonly struct CommitChecks(TransactionStore store)
         bool onlyDrops = isDdl && store.DropWriteCount > 0 && Transaction.Writes.Count <= store.DropWriteCount;
         if (isDdl)
             await PrepareDdlAsync(cancellationToken).ConfigureAwait(false);
-        List<(byte[] Key, Timestamp Moment)> keys = [.. Transaction.Rows.Unwritten];
+        List<(byte[] Key, Timestamp Moment)> keys = Transaction.Rows.Unwritten;
         List<(PlacedRange Range, Timestamp Moment)> ranges = store.UnchangedRanges;
         List<(TableStorage Storage, Timestamp Moment)> fences = store.Tables?.Fences ?? [];
         Transaction.Rows.NoteRead(store.PrivateAt);
 
         Timestamp start = Transaction.IsOld
             ? await store.Client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false) : Transaction.Start;
-        keys.ForEach(each => start = Timestamp.Later(start, each.Moment));
-        ranges.ForEach(each => start = Timestamp.Later(start, each.Moment));
-        fences.ForEach(each => start = Timestamp.Later(start, each.Moment));
+        start = Latest(keys, Latest(ranges, Latest(fences, start)));
         if (Transaction.IsOld || (Transaction.HasRead && start > Transaction.Start))
             await Transaction.AdvanceAsync(start, HasOwnMoment, cancellationToken).ConfigureAwait(false);
         Transaction.MoveTo(start);
 
-        (byte[] Key, Timestamp Moment)[] earlier = keys.Count + ranges.Count == 0 && !fences.Exists(each => each.Moment < start) ? []
+        (byte[] Key, Timestamp Moment)[] earlier = keys.Count + ranges.Count == 0 && AreAllAt(fences, start) ? []
             : await ValidateUpToAsync(start, [.. keys, .. fences.Select(EpochKeyOf)], ranges, cancellationToken).ConfigureAwait(false);
         foreach ((byte[] key, _) in keys)
             Transaction.KeepUnchanged(key);
@@ -59,6 +57,21 @@ internal readonly struct CommitChecks(TransactionStore store)
 
         static (byte[], Timestamp) EpochKeyOf((TableStorage Storage, Timestamp Moment) fence) =>
             (fence.Storage.EpochKeyOf(TableEpoch.PartAtHome(fence.Storage.Table)), fence.Moment);
+    }
+
+    private static Timestamp Latest<T>(List<(T, Timestamp Moment)> reads, Timestamp latest)
+    {
+        foreach ((_, Timestamp moment) in reads)
+            latest = Timestamp.Later(latest, moment);
+        return latest;
+    }
+
+    private static bool AreAllAt(List<(TableStorage, Timestamp Moment)> fences, Timestamp start)
+    {
+        int count = 0;
+        while (count < fences.Count && fences[count].Moment == start)
+            count++;
+        return count == fences.Count;
     }
 
     // A delete leaves a note for each vector index, which is empty and no larger than a tombstone. Every row and chunk has a value (R34).

@@ -10,7 +10,7 @@ namespace ShardForge.Sql.Session;
 internal sealed class SessionContexts(SqlSession session)
 {
     private readonly SessionRandom _random = new((ulong)(session.Engine.Client.Context.NextRandom() * long.MaxValue));
-    private SettingsView? _viewOfLast;
+    private EvaluationContext? _timeless;
 
     /// <summary>The context of the last statement, which is needed to format its values. It cannot be cancelled.</summary>
     public EvaluationContext Last
@@ -23,19 +23,18 @@ internal sealed class SessionContexts(SqlSession session)
     public EvaluationContext? OfRoutine { get; set; }
 
     /// <summary>
-    /// Returns a context for a statement that does not read the clock. The previous context is reused if the settings and catalog are
+    /// Returns a context for a statement that does not read the clock. It is reused for as long as the settings and the catalog are
     /// unchanged.
     /// </summary>
-    public EvaluationContext GetTimeless(CatalogImage catalog) =>
-        ReferenceEquals(_viewOfLast, session.Settings.View) && Last.Server!.Catalog == catalog ? Last
-            : Create(catalog, CancellationToken.None);
+    public EvaluationContext GetTimeless(CatalogImage catalog) => OfRoutine is not null ? Create(catalog, CancellationToken.None)
+        : Last = _timeless?.Server is { } server && ReferenceEquals(server.Settings, session.Settings.View) && server.Catalog == catalog
+            ? _timeless : _timeless = Build(catalog, CancellationToken.None);
 
     public EvaluationContext Create(CatalogImage catalog, CancellationToken cancellationToken)
     {
         // Such a statement may be prepared, and its plan is then shared with all sessions.
         if (OfRoutine is { } routine)
             return Renew(routine, catalog) with { IsReferentialAction = false };
-        _viewOfLast = session.Settings.View;
         return Last = Build(catalog, cancellationToken);
     }
 

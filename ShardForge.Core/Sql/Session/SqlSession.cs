@@ -537,7 +537,7 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
     {
         if (_activity is { IsTerminated: true })
             throw Lease.Terminate("terminating connection due to administrator command");
-        if (store.Deferred.Count > 0)
+        if (store.DeferredChecks is not null && store.Deferred.Count > 0)
         {
             store.Tables!.BeginStatement();
             await store.BeginStatementAsync(cancellationToken).ConfigureAwait(false);

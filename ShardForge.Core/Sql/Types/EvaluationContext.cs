@@ -24,6 +24,8 @@ internal enum IntervalStyle
 /// </summary>
 internal sealed record EvaluationContext
 {
+    private static readonly IReadOnlyList<string> s_defaultPath = ["public"];
+
     public EvaluationContext()
     {
     }
@@ -95,7 +97,7 @@ internal sealed record EvaluationContext
         TextSearchCatalog.DefaultConfiguration;
 
     /// <summary>The schemas that are searched for unqualified names.</summary>
-    public IReadOnlyList<string> SearchPath { get; init; } = ["public"];
+    public IReadOnlyList<string> SearchPath { get; init; } = s_defaultPath;
 
     /// <summary>The same, or the path that the running statement has set. Its own names were resolved before that.</summary>
     public IReadOnlyList<string> CurrentPath => (RoutinePath is null ? Host?.ChangedPath : null) ?? SearchPath;

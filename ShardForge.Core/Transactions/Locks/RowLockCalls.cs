@@ -21,6 +21,16 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
     private int _number;
     private bool _mayBeOvertaken;
 
+    // The shard of the last request, to which the next one probably goes too.
+    private Target? _last;
+
+    private sealed class Target(ShardRoute route)
+    {
+        public ShardRoute Route { get; } = route;
+
+        public Func<RowLockRequest, ShardMap, ShardRoute> Find { get; } = (_, map) => map.Find(route.Shard, route.Epoch);
+    }
+
     public bool HasEnded { get; private set; }
 
     public int LocksSeen { get; private set; }
@@ -45,10 +55,13 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
             context.RowLocks.Add(transaction.Id, owner);
         }
 
-        RowLockResult[] results = new RowLockResult[request.Items.Count];
-        Array.Fill(results, new RowLockResult(RowLockOutcome.Postponed));
         long recoveries = context.RowLocks.Recoveries;
-        request = request with { Number = ++_number, Items = UseStanding(request.Items, results) };
+        request = request with { Number = ++_number, Items = UseStanding(request.Items, out RowLockResult[]? results) };
+
+        // Most requests go to one shard, whose answer is then the result.
+        if (draw is null && results is null && context.Router.Maps.Current is { } map && FindShardOfAll(map, request) is { } only)
+            results = (await TrySendAsync(request, only, deadline).ConfigureAwait(false))?.Results;
+        results ??= Postponed(request.Items.Count);
         if (draw is not null)
         {
             ShardRoute route = context.Router.Maps.Current!.Find(draw.Slot);
@@ -76,20 +89,28 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         return results;
     }
 
+    private static RowLockResult[] Postponed(int count)
+    {
+        RowLockResult[] results = new RowLockResult[count];
+        Array.Fill(results, new RowLockResult(RowLockOutcome.Postponed));
+        return results;
+    }
+
     private static int[] PlacesIn(SlotRange slots, IReadOnlyList<RowLockItem> items) =>
         [.. Enumerable.Range(0, items.Count).Where(i => slots.Contains(NamespaceKey.SlotOf(items[i].Key)))];
 
-    /// <summary>Fills in the results that standing locks give, and returns the items as they are to be sent (R292).</summary>
-    private IReadOnlyList<RowLockItem> UseStanding(IReadOnlyList<RowLockItem> items, RowLockResult[] results)
+    /// <summary>Gives the results of standing locks, if there are any, and returns the items as they are to be sent (R292).</summary>
+    private IReadOnlyList<RowLockItem> UseStanding(IReadOnlyList<RowLockItem> items, out RowLockResult[]? results)
     {
         RowLockItem[]? changed = null;
+        results = null;
         for (int i = 0; i < items.Count; i++)
         {
             if (items[i] is not { Standing: not 0 } item)
                 continue;
             if (context.RowLocks.Standing.Find(item, transaction.Lease.Number) is { } known)
             {
-                results[i] = known;
+                (results ??= Postponed(items.Count))[i] = known;
                 SlotRange slots = context.Router.Maps.Current!.Find(item.Key).Slots;
                 if (Array.IndexOf(_unasked, slots) < 0)
                     _unasked = [.. _unasked, slots];
@@ -121,10 +142,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
         while (Array.Exists(results, static result => result.Outcome == RowLockOutcome.Postponed))
         {
             ShardMap map = await context.Router.GetMapAsync(deadline).ConfigureAwait(false);
-            if (FindShardOfAll(map, request, results) is { } route)
-                await SendAsync(request, route, places: null, results, deadline).ConfigureAwait(false);
-            else
-                await Task.WhenAll(SendByShard(map, request, results, deadline)).ConfigureAwait(false);
+            await Task.WhenAll(SendByShard(map, request, results, deadline)).ConfigureAwait(false);
         }
     }
 
@@ -136,14 +154,14 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
             .Select(group => SendAsync(request, map.Shards[group.Key], [.. group], results, deadline).AsTask())];
     }
 
-    /// <returns>Null unless all keys are still to be sent, and are in one shard.</returns>
-    private static ShardRoute? FindShardOfAll(ShardMap map, RowLockRequest request, RowLockResult[] results)
+    /// <returns>Null unless all keys are in one shard.</returns>
+    private static ShardRoute? FindShardOfAll(ShardMap map, RowLockRequest request)
     {
         ShardRoute? route = null;
-        for (int i = 0; i < results.Length; i++)
+        for (int i = 0; i < request.Items.Count; i++)
         {
             ShardRoute found = map.Find(request.Items[i].Key);
-            if (results[i].Outcome != RowLockOutcome.Postponed || (route ??= found).Shard != found.Shard)
+            if ((route ??= found).Shard != found.Shard)
                 return null;
         }
 
@@ -151,18 +169,13 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
     }
 
     private async ValueTask<RowLockAnswer?> SendAsync(
-        RowLockRequest request, ShardRoute route, int[]? places, RowLockResult[] results, Deadline deadline)
+        RowLockRequest request, ShardRoute route, int[] places, RowLockResult[] results, Deadline deadline)
     {
-        if (request.Step is RowLockStep.Try or RowLockStep.Wait && Array.IndexOf(_asked, route.Slots) < 0)
-            _asked = [.. _asked, route.Slots];
-        RowLockRequest part = places is null || places.Length == results.Length ? request : PartOf(request, places);
+        RowLockRequest part = places.Length == results.Length ? request : PartOf(request, places);
         if (await TrySendAsync(part, route, deadline).ConfigureAwait(false) is not { } answer)
             return null;
-        LocksSeen = answer.LockCount;
-        if (answer.LockedKeys is { } locked)
-            owner.Listing?.Add(route.Slots, locked);
         for (int i = 0; i < part.Items.Count; i++)
-            results[places?[i] ?? i] = request.Step == RowLockStep.Lower ? new RowLockResult(RowLockOutcome.Absent) : answer.Results[i];
+            results[places[i]] = request.Step == RowLockStep.Lower ? new RowLockResult(RowLockOutcome.Absent) : answer.Results[i];
         return answer;
     }
 
@@ -172,11 +185,19 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
     /// <returns>Null if the shard was split, so that the caller has to use the newer map.</returns>
     private async ValueTask<RowLockAnswer?> TrySendAsync(RowLockRequest request, ShardRoute route, Deadline deadline)
     {
+        if (request.Step is RowLockStep.Try or RowLockStep.Wait && Array.IndexOf(_asked, route.Slots) < 0)
+            _asked = [.. _asked, route.Slots];
         try
         {
             context.RowLocks.CountRequest();
-            return RowLockAnswer.Of(
-                await context.Router.ReadAsync(request, (_, map) => map.Find(route.Shard, route.Epoch), deadline).ConfigureAwait(false));
+            if (_last is not { } target || !ReferenceEquals(target.Route, route))
+                _last = target = new Target(route);
+            RowLockAnswer answer = RowLockAnswer.Of(await context.Router.ReadAsync(request, target.Find, deadline).ConfigureAwait(false));
+            if (request.Step <= RowLockStep.Lower)
+                LocksSeen = answer.LockCount;
+            if (answer.LockedKeys is { } locked)
+                owner.Listing?.Add(route.Slots, locked);
+            return answer;
         }
         catch (ShardChangedException)
         {
@@ -205,8 +226,7 @@ internal sealed class RowLockCalls(TransactionContext context, ClientTransaction
             return;
         _mayBeOvertaken |= mayBeOvertaken;
         RowLockRequest request = NewRelease(RowLockStep.Lower, mayBeOvertaken) with { Items = items };
-        RowLockResult[] results = new RowLockResult[items.Length];
-        Array.Fill(results, new RowLockResult(RowLockOutcome.Postponed));
+        RowLockResult[] results = Postponed(items.Length);
         context.Background.Track(Released = RunQuietlyAsync(Released, deadline => SendAllAsync(request, results, deadline)));
     }
 

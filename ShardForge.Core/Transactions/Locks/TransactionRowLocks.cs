@@ -97,9 +97,20 @@ internal sealed class TransactionRowLocks
     }
 
     /// <summary>The keys that the commit validates although it does not write them.</summary>
-    public IEnumerable<(byte[] Key, Timestamp Moment)> Unwritten => _claims
-        .Where(each => each.Value.IsValidatedUnwritten && !_transaction.Writes.Contains(each.Key))
-        .Select(static each => (each.Key, each.Value.Moment));
+    public List<(byte[] Key, Timestamp Moment)> Unwritten
+    {
+        get
+        {
+            List<(byte[] Key, Timestamp Moment)> keys = [];
+            foreach ((byte[] key, KeyClaim claim) in _claims)
+            {
+                if (claim.IsValidatedUnwritten && !_transaction.Writes.Contains(key))
+                    keys.Add((key, claim.Moment));
+            }
+
+            return keys;
+        }
+    }
 
     /// <summary>All keys that the commit may have to validate.</summary>
     public IEnumerable<(byte[] Key, Timestamp Moment)> Read =>

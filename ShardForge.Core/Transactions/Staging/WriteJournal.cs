@@ -122,7 +122,9 @@ internal sealed class WriteJournal
 
     private int[] Sort(int first)
     {
-        int[] order = [.. Enumerable.Range(first, Count - first)];
+        int[] order = new int[Count - first];
+        for (int i = 0; i < order.Length; i++)
+            order[i] = first + i;
         ulong[] words = ArrayPool<ulong>.Shared.Rent(order.Length);
         Sort(order, words.AsSpan(0, order.Length), levelsLeft: 4);
         ArrayPool<ulong>.Shared.Return(words);

@@ -212,8 +212,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
     private bool TryListOwnLocks(LocksAhead locks, SqlValue[] row, StatementRun run, TableIndex[]? among = null)
     {
         UniqueKeys keys = new(Table, run);
-        return keys.KeysOfNew(Table.Storage.KeyOf(row), row, among)
+        bool isListed = keys.KeysOfNew(Table.Storage.KeyOf(row), row, among)
             .All(key => locks.TryAdd(Table, keys.ToLock(key, RowLockKeep.IfAbsent).Item));
+        keys.End();
+        return isListed;
     }
 
     /// <summary>Locks all new rows of a statement and their parents together.</summary>
@@ -405,7 +407,8 @@ internal sealed class InsertNode : PlanNode, IRowChange
         }
         catch (SqlException) when (beforeError is not null)
         {
-            beforeError.AddRange(written.TakeWhile(row => row != run.InsertedRow));
+            int before = written.IndexOf(run.InsertedRow!);
+            beforeError.AddRange(before < 0 ? written : written[..before]);
             throw;
         }
 

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
@@ -26,6 +27,8 @@ internal readonly record struct KeyToLock(Table Table, RowLockItem Item, LockWai
 /// </remarks>
 internal sealed class RowLocker(TransactionStore store)
 {
+    private const int SpareKeysMax = 4_096;
+
     // Most lock waits end within the short first wait, and so avoid the timers and the entry in the wait-for graph.
     private static readonly TimeSpan s_firstWait = TimeSpan.FromMilliseconds(10), s_laterWait = TimeSpan.FromMilliseconds(500);
 
@@ -145,6 +148,9 @@ internal sealed class RowLocker(TransactionStore store)
             open.RemoveRange(0, blocked + 1);
         }
 
+        open.Clear();
+        if (keys.Count <= SpareKeysMax)
+            Spare<List<int>>.Return(open);
         for (int i = 0; i < results.Length; i++)
         {
             if (keys[i].Item.Level is { IsExclusive: true, Writes: false })
@@ -227,8 +233,9 @@ internal sealed class RowLocker(TransactionStore store)
     private async ValueTask<List<int>> AnswerWithoutLocksAsync(
         IReadOnlyList<KeyToLock> keys, RowLockResult[] results, bool knowsValues, CancellationToken cancellationToken)
     {
-        List<int> open = new(keys.Count);
+        List<int> open = keys.Count <= SpareKeysMax ? Spare<List<int>>.Take() : new(keys.Count);
         List<int>? unread = null;
+        List<ReadOnlyMemory<byte>>? unreadKeys = null;
         (Table? table, RowLockLevel level, bool locks) = (null, default, false);
         for (int i = 0; i < keys.Count; i++)
         {
@@ -250,12 +257,14 @@ internal sealed class RowLocker(TransactionStore store)
             else if (!knowsValues && store.Mode is { HasNoSnapshot: true, SkipsLocks: true })
                 results[i] = await ReadNewestAsync(keys[i], cancellationToken).ConfigureAwait(false);
             else if (!knowsValues)
+            {
                 (unread ??= new(keys.Count)).Add(i);
+                (unreadKeys ??= new(keys.Count)).Add(item.Key);
+            }
         }
 
         // These keys are read without a lock. If they are written, the commit validates them against the statement's snapshot.
-        byte[]?[] values = unread is null ? [] : await store
-            .GetManyAsync(unread.ConvertAll(i => (ReadOnlyMemory<byte>)keys[i].Item.Key), cancellationToken).ConfigureAwait(false);
+        byte[]?[] values = unreadKeys is null ? [] : await store.GetManyAsync(unreadKeys, cancellationToken).ConfigureAwait(false);
         for (int i = 0; i < values.Length; i++)
             results[unread![i]] = new RowLockResult(values[i] is null ? RowLockOutcome.Absent : RowLockOutcome.Present, values[i]);
         return open;
@@ -269,12 +278,13 @@ internal sealed class RowLocker(TransactionStore store)
         bool knowsValues, CancellationToken cancellationToken)
     {
         RowLockItem[] items = new RowLockItem[open.Count];
-        KeyClaim[] before = new KeyClaim[open.Count];
+        KeyClaim[]? before = null;
         for (int i = 0; i < items.Length; i++)
         {
             // NOWAIT must not fail because of a session that holds the key of a row that is gone.
             items[i] = keys[open[i]].Item with { ReportsNewer = keys[open[i]].Wait == LockWait.NoWait };
-            before[i] = Locks.Find(items[i].Key);
+            if (Locks.Find(items[i].Key) is var claim && claim != default)
+                (before ??= new KeyClaim[items.Length])[i] = claim;
         }
 
         RowLockResult[] answers = await Locks.TryLockAsync(items, snapshot, knowsValues, cancellationToken).ConfigureAwait(false);
@@ -285,15 +295,20 @@ internal sealed class RowLocker(TransactionStore store)
                 throw RowVersions.Conflict(items[i].Key);
             if (!answers[i].IsBlocked || (keys[open[i]].Wait == LockWait.SkipLocked && !KeyShareLocks.MustWait(keys[open[i]], answers[i])))
                 continue;
-            HashSet<byte[]> kept = new(items.Take(i).Select(static item => item.Key), ByteOrder.Instance);
-            Locks.Restore(items.Zip(before).Skip(i + 1).Where(each => !kept.Contains(each.First.Key))
-                .Select(static each => (each.First.Key, each.Second)));
+            ReleaseAfter(i, items, before ?? new KeyClaim[items.Length]);
             if (keys[open[i]].Wait != LockWait.NoWait)
                 results[open[i]] = answers[i] with { Outcome = RowLockOutcome.Postponed };
             return i;
         }
 
         return -1;
+    }
+
+    private void ReleaseAfter(int blocked, RowLockItem[] items, KeyClaim[] before)
+    {
+        HashSet<byte[]> kept = new(items.Take(blocked).Select(static item => item.Key), ByteOrder.Instance);
+        Locks.Restore(items.Zip(before).Skip(blocked + 1).Where(each => !kept.Contains(each.First.Key))
+            .Select(static each => (each.First.Key, each.Second)));
     }
 
     private async ValueTask<RowLockResult> WaitAsync(

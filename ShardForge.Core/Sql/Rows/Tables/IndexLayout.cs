@@ -196,6 +196,11 @@ internal sealed class IndexLayout
     public bool Includes(SqlValue[] row) =>
         Refusal is not null ? throw Refusal() : Condition?.Evaluate(row) is null or { IsNull: false, Boolean: true };
 
+    /// <summary>Whether an update is known to keep a row's entry, without computing it.</summary>
+    public bool IsUntouched(SqlValue[] old, SqlValue[] row) => Condition is null && Refusal is null && !Ordinals.Contains(-1)
+        && SqlValue.AreIdentical(old, row, Ordinals) && SqlValue.AreIdentical(old, row, _storedOrdinals)
+        && SqlValue.AreIdentical(old, row, _primary.Ordinals);
+
     /// <summary>Returns a row's storage key. Valid only for the primary key's layout.</summary>
     public byte[] KeyOfRow(ReadOnlySpan<SqlValue> row) => KeyOfRow(_head, row);
 

@@ -71,8 +71,7 @@ internal sealed class TableWriter
             }
             catch (Exception error) when (error is SqlException or OperationCanceledException && _store.Rows.Awaited is { } awaited)
             {
-                _run.InsertedRow = rows.Skip(next).FirstOrDefault(
-                    row => Keys.KeysOfNew(row.Key, row.Values).Any(key => UniqueKeys.IsSame(key, awaited)), rows[^1]).StatementRow;
+                _run.InsertedRow = FindRowOf(awaited, rows[next..]).StatementRow;
                 throw;
             }
 
@@ -96,7 +95,12 @@ internal sealed class TableWriter
         }
 
         Exclusions?.End();
+        _keys?.End();
+        _keys = null;
     }
+
+    private NewRow FindRowOf(byte[] awaited, List<NewRow> rows) =>
+        rows.FirstOrDefault(row => Keys.KeysOfNew(row.Key, row.Values).Any(key => UniqueKeys.IsSame(key, awaited)), rows[^1]);
 
     /// <summary>Returns the action that unlocks the keys of the rows that are still unwritten, which a waiting row must not hold.</summary>
     private Action PrepareRelease(List<NewRow> rows, int first)
@@ -263,7 +267,9 @@ internal sealed class TableWriter
                 continue;
             }
 
-            (byte[]? gone, StoredEntry? written) = index.IsPrimary ? default : Storage.ChangeOf(index, row.Old, row.New);
+            if (index.IsPrimary || Storage.LayoutOf(index).IsUntouched(row.Old, row.New))
+                continue;
+            (byte[]? gone, StoredEntry? written) = Storage.ChangeOf(index, row.Old, row.New);
             if (gone is not null)
                 Put(index, gone, value: null);
             if (written is { } entry)

@@ -1,3 +1,4 @@
+using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
@@ -22,7 +23,12 @@ internal readonly record struct RowConflict(TableIndex Index, byte[] Key, byte[]
 /// </remarks>
 internal sealed class UniqueKeys(Table table, IWriteRun run)
 {
-    private readonly Dictionary<byte[], RowLockResult> _known = new(KeyComparer.Instance);
+    // A thread keeps the collections of a batch up to this size.
+    private const int SpareKeysMax = 4_096;
+
+    private KnownKeys _known = Spare<KnownKeys>.Take();
+
+    private sealed class KnownKeys() : Dictionary<byte[], RowLockResult>(KeyComparer.Instance);
 
     private TableStorage Storage => table.Storage;
 
@@ -43,6 +49,15 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
         _known.Clear();
         foreach ((byte[] key, RowLockResult result) in results)
             _known.Add(key, result);
+    }
+
+    /// <summary>Ends the use of this object, and leaves its memory to the next batch.</summary>
+    public void End()
+    {
+        (KnownKeys known, _known) = (_known, null!);
+        known.Clear();
+        if (known.Capacity <= SpareKeysMax)
+            Spare<KnownKeys>.Return(known);
     }
 
     public void NoteWritten(byte[] key, byte[]? value) =>
@@ -143,24 +158,10 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
     }
 
     /// <summary>Locks and reads keys. A key stays unknown if it is blocked and skipped, or if it comes after a duplicate.</summary>
-    public ValueTask<RowLockResult[]> LockAsync(IEnumerable<KeyToLock> wanted, bool stopsAtDuplicate) =>
-        LockListedAsync([.. wanted], stopsAtDuplicate);
-
-    /// <summary>Locks and reads the <see cref="KeysOfNew"/> of some rows, up to the first duplicate.</summary>
-    public ValueTask<RowLockResult[]> LockNewAsync(ReadOnlySpan<NewRow> rows)
+    public ValueTask<RowLockResult[]> LockAsync(IEnumerable<KeyToLock> wanted, bool stopsAtDuplicate)
     {
-        List<KeyToLock> keys = new(rows.Length * (Indexes.Length + (table.PrimaryKey.IsHidden ? 0 : 1)));
-        foreach (NewRow row in rows)
-        {
-            for (int next = -1; NextKeyOfNew(row.Key, row.Values, among: null, ref next) is { } key;)
-                keys.Add(ToLock(key, RowLockKeep.IfAbsent));
-        }
-
-        return LockListedAsync(keys, stopsAtDuplicate: true);
-    }
-
-    private async ValueTask<RowLockResult[]> LockListedAsync(List<KeyToLock> keys, bool stopsAtDuplicate)
-    {
+        List<KeyToLock> keys = Spare<List<KeyToLock>>.Take();
+        keys.AddRange(wanted);
         if (keys.Exists(each => each.Item.Keep != keys[0].Item.Keep))
         {
             // If one row takes a key that another row gives up, the lock must be kept whether or not the key exists.
@@ -172,6 +173,25 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
             }
         }
 
+        return LockListedAsync(keys, stopsAtDuplicate);
+    }
+
+    /// <summary>Locks and reads the <see cref="KeysOfNew"/> of some rows, up to the first duplicate.</summary>
+    public ValueTask<RowLockResult[]> LockNewAsync(ReadOnlySpan<NewRow> rows)
+    {
+        List<KeyToLock> keys = Spare<List<KeyToLock>>.Take();
+        keys.EnsureCapacity(rows.Length * (Indexes.Length + (table.PrimaryKey.IsHidden ? 0 : 1)));
+        foreach (NewRow row in rows)
+        {
+            for (int next = -1; NextKeyOfNew(row.Key, row.Values, among: null, ref next) is { } key;)
+                keys.Add(ToLock(key, RowLockKeep.IfAbsent));
+        }
+
+        return LockListedAsync(keys, stopsAtDuplicate: true);
+    }
+
+    private async ValueTask<RowLockResult[]> LockListedAsync(List<KeyToLock> keys, bool stopsAtDuplicate)
+    {
         RowLockResult[] results = keys.Count == 0 ? [] : await run.Transaction.Rows
             .LockAsync(keys, Timestamp.Max, knowsValues: false, stopsAtDuplicate, run.Cancellation).ConfigureAwait(false);
         if (Storage.OutdatedUniqueIndexes.Length + OfWriter.Length > 0)
@@ -189,6 +209,9 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
 
         if (!run.Transaction.Snapshot.IsZero)
             await NoteFreedKeysAsync(keys, results).ConfigureAwait(false);
+        keys.Clear();
+        if (keys.Capacity <= SpareKeysMax)
+            Spare<List<KeyToLock>>.Return(keys);
         return results;
     }
 

@@ -228,6 +228,18 @@ internal sealed class TransactionStore : StoreView
     /// <summary>Begins a query at READ COMMITTED at the snapshot of the leases on its tables (R96), if its catalog is current.</summary>
     public bool TryBeginAtLeased(CatalogReader catalogs, CatalogImage planned, Timestamp leased)
     {
+        if (!TryBeginBeside(catalogs, planned, leased))
+            return false;
+        ReadAt = leased;
+        return true;
+    }
+
+    /// <summary>The same for a routine's query, which gets a view of its own, because its caller's snapshot must not move back.</summary>
+    public StoreView? TryViewLeased(CatalogReader catalogs, CatalogImage planned, Timestamp leased) =>
+        TryBeginBeside(catalogs, planned, leased) ? At(leased) : null;
+
+    private bool TryBeginBeside(CatalogReader catalogs, CatalogImage planned, Timestamp leased)
+    {
         if (!catalogs.IsLeased(planned, CatalogAt))
             return false;
         if (leased < Transaction.First && !(_oldestLeased?.At <= leased))
@@ -238,7 +250,7 @@ internal sealed class TransactionStore : StoreView
             Transaction.OnEnd += _oldestLeased.Dispose;
         }
 
-        (ReadAt, Mode) = (leased, Mode.Begin());
+        Mode = Mode.Begin();
         return true;
     }
 
@@ -442,57 +454,76 @@ internal sealed class TransactionStore : StoreView
     }
 
     /// <returns>The rollback action, which undoes all writes and releases all row locks after this call (R53).</returns>
-    public Action SetSavepoint()
-    {
-        TransactionWrites.Savepoint savepoint = Transaction.SetSavepoint();
-        (int rows, Action undoState) = (Transaction.Rows.Mark(), SaveState());
-        return () =>
-        {
-            bool isUndone = Transaction.TryRollbackTo(savepoint);
-            Transaction.Rows.RollbackTo(rows);
-            if (isUndone)
-                undoState();
-        };
-    }
+    public Action SetSavepoint() => new Savepoint(this).RollBack;
 
     /// <summary>The DDL whose events the transaction stores, newest first. The audit log gets it with the commit.</summary>
     public ImmutableStack<(AuditActor Actor, string Text)> AuditedDdl { get; set; } = [];
 
     /// <returns>The action that restores the state which follows from the writes, for whoever rolls those back.</returns>
-    public Action SaveState()
-    {
-        Action? undoDeferred = DeferredChecks?.SetSavepoint();
-        object? schema = Schema?.Mark;
-        SortedMap catalogRows = Uncommitted?.Writes ?? SortedMap.Empty;
-        RowTraces traces = Rows.Traces;
-        (MovedRows Cursor, MovedRows.Notes State)[] moved = [.. Rows.Cursors.Select(static each => (each, each.State))];
-        ImmutableStack<(AuditActor, string)> audited = AuditedDdl;
-        Journal?.Order?.Abandon();
-        TransactionJournal.Progress journal = Journal?.State ?? default;
-        Timestamp loadedUpTo = PrivateAt;
-        (int droppedCount, int rangeCount, int claimCount) = (DroppedKeys.Count, UnchangedRanges.Count, _claims?.Count ?? 0);
-        return () =>
-        {
-            Rows.Traces = traces;
-            Array.ForEach(moved, static each => each.Cursor.State = each.State);
-            AuditedDdl = audited;
-            Journal?.State = journal;
-            _claims?.RollBackTo(claimCount);
-            Uncommitted?.Writes = catalogRows;
-            if (undoDeferred is null)
-                DeferredChecks = null;
-            undoDeferred?.Invoke();
-            Schema?.RollBackTo(schema, loadedUpTo);
-            DroppedKeys.RemoveRange(droppedCount, DroppedKeys.Count - droppedCount);
-            UnchangedRanges.RemoveRange(rangeCount, UnchangedRanges.Count - rangeCount);
-        };
-    }
+    public Action SaveState() => new SavedState(this).Restore;
 
     private void End()
     {
         Session!.NoteEnded(Transaction, Session.Engine.TransactionIds.End(this, hasWritten: Session.TableLocks.Shared.Held.Count > 0));
         Schema?.End();
         _claims?.RollBackTo(0);
+    }
+
+    /// <summary>The same as <see cref="SetSavepoint"/>, for a caller that keeps it on its stack.</summary>
+    public readonly struct Savepoint(TransactionStore store)
+    {
+        private readonly TransactionWrites.Savepoint _writes = store.Transaction.SetSavepoint();
+        private readonly int _rows = store.Transaction.Rows.Mark();
+        private readonly SavedState _state = new(store);
+
+        public void RollBack()
+        {
+            bool isUndone = store.Transaction.TryRollbackTo(_writes);
+            store.Transaction.Rows.RollbackTo(_rows);
+            if (isUndone)
+                _state.Restore();
+        }
+    }
+
+    private readonly struct SavedState
+    {
+        private readonly TransactionStore _store;
+        private readonly Action? _undoDeferred;
+        private readonly object? _schema;
+        private readonly SortedMap _catalogRows;
+        private readonly RowTraces _traces;
+        private readonly (MovedRows Cursor, MovedRows.Notes State)[] _moved;
+        private readonly ImmutableStack<(AuditActor, string)> _audited;
+        private readonly TransactionJournal.Progress _journal;
+        private readonly Timestamp _loadedUpTo;
+        private readonly int _droppedCount, _rangeCount, _claimCount;
+
+        public SavedState(TransactionStore store)
+        {
+            store.Journal?.Order?.Abandon();
+            (_store, _undoDeferred, _schema) = (store, store.DeferredChecks?.SetSavepoint(), store.Schema?.Mark);
+            (_catalogRows, _traces, _audited) = (store.Uncommitted?.Writes ?? SortedMap.Empty, store.Rows.Traces, store.AuditedDdl);
+            _moved = store.Rows.Cursors is [] ? [] : Array.ConvertAll(store.Rows.Cursors, static each => (each, each.State));
+            (_journal, _loadedUpTo) = (store.Journal?.State ?? default, store.PrivateAt);
+            (_droppedCount, _rangeCount, _claimCount) = (store.DroppedKeys.Count, store.UnchangedRanges.Count, store._claims?.Count ?? 0);
+        }
+
+        public void Restore()
+        {
+            TransactionStore store = _store;
+            store.Rows.Traces = _traces;
+            Array.ForEach(_moved, static each => each.Cursor.State = each.State);
+            store.AuditedDdl = _audited;
+            store.Journal?.State = _journal;
+            store._claims?.RollBackTo(_claimCount);
+            store.Uncommitted?.Writes = _catalogRows;
+            if (_undoDeferred is null)
+                store.DeferredChecks = null;
+            _undoDeferred?.Invoke();
+            store.Schema?.RollBackTo(_schema, _loadedUpTo);
+            store.DroppedKeys.RemoveRange(_droppedCount, store.DroppedKeys.Count - _droppedCount);
+            store.UnchangedRanges.RemoveRange(_rangeCount, store.UnchangedRanges.Count - _rangeCount);
+        }
     }
 
     /// <summary>A batch of row changes, which lasts until it is disposed.</summary>

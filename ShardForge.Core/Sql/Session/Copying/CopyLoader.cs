@@ -18,6 +18,9 @@ namespace ShardForge.Sql.Session.Copying;
 internal sealed class CopyLoader
 {
     private readonly CopiedRowsNode _source = new();
+
+    // The arrays of the rows, which every batch uses again. The INSERT copies the values that it keeps.
+    private readonly List<SqlValue[]> _rows = [];
     private readonly Column[] _columns;
     private readonly BoundExpression?[] _defaults;
     private readonly BoundExpression[] _filter;
@@ -81,6 +84,8 @@ internal sealed class CopyLoader
             }
 
             await InsertBatchAsync(parser, run).ConfigureAwait(false);
+            run.InsertedRow = null;
+            _rows.ForEach(Array.Clear);
 
             // Foreign keys are checked after each batch to bound memory, unless a row may reference a later row, or triggers fire.
             if (!hasMore || !(_refersToItself || Plan.FiresTriggers))
@@ -97,7 +102,9 @@ internal sealed class CopyLoader
         long end = input.ConsumedBytes + buffers.HoldBatch();
         while (!_source.IsFull && input.ConsumedBytes < end)
         {
-            SqlValue[] row = new SqlValue[run.Width];
+            if (_rows.Count == _source.Rows.Count)
+                _rows.Add(new SqlValue[run.Width]);
+            SqlValue[] row = _rows[_source.Rows.Count];
             while (!parser.TryRead(input, row))
             {
                 if (input.IsComplete)
@@ -112,6 +119,8 @@ internal sealed class CopyLoader
                     row[index] = _defaults[index]?.Evaluate(row, run) ?? await NextNumberAsync(_columns[index], run).ConfigureAwait(false);
                 if (FilterNode.Holds(_filter, row, run))
                     _source.Rows.Add(row);
+                else
+                    Array.Clear(row);
             }
             catch (SqlException error)
             {

@@ -26,7 +26,11 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         : [new() { Tag = plan.Tag, ChangedCount = 0 }, new() { Tag = plan.Tag, ChangedCount = 1 }];
 
     private readonly bool _hasReferences = plan.FiresTriggers || (plan.IsChange
-        && plan.Catalog.GetReferences(((IRowChange)plan.Rows.Node).Table) is not { Outgoing: [], Incoming: [], Deferrable: [] });
+        && plan.Catalog.GetReferences(((IRowChange)plan.Rows.Node).Table) is var links && (links.Deferrable.Length > 0
+            || (links is not { Outgoing: [], Incoming: [] } && plan.Rows.Node is not UpdateNode { KeepsReferences: true })));
+
+    // Operators copy their seed before they fill a slot.
+    private readonly SqlValue[] _seed = new SqlValue[plan.Width];
 
     // A parent that is referenced by another key than its primary key is looked up in the snapshot. So are deferrable keys,
     // and the duplicates in an index whose entries are outdated.
@@ -90,7 +94,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         SqlSession session, ScriptRun script, TransactionStore store, byte[]? unconfirmed)
     {
         store.ChooseLocking(plan);
-        Action? undo = unconfirmed is not null || _hasReferences || !_change.IsSingleRow ? store.SetSavepoint() : null;
+        TransactionStore.Savepoint? undo = unconfirmed is not null || _hasReferences || !_change.IsSingleRow ? new(store) : null;
         SharedKey.Newest version = unconfirmed is null ? default : session.Engine.Catalogs.Version.AskNewest(session.Engine.Client.Context);
         RestartPoint before = new(session);
         StatementResult? result = null;
@@ -107,24 +111,24 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         }
         catch (SqlException) when (unconfirmed is not null)
         {
-            if (await IsConfirmedAsync().ConfigureAwait(false))
+            if (await IsConfirmedAsync(version, unconfirmed, script).ConfigureAwait(false))
                 throw;
         }
 
-        if (result is not null && await IsConfirmedAsync().ConfigureAwait(false))
+        if (result is not null && await IsConfirmedAsync(version, unconfirmed, script).ConfigureAwait(false))
         {
             if (_change.IsSingleRow)
                 store.Instruments.Count(FastPaths.SingleRowWrite);
             return result;
         }
 
-        undo?.Invoke();
+        undo?.RollBack();
         before.Restore();
         return null;
-
-        async ValueTask<bool> IsConfirmedAsync() =>
-            unconfirmed is null || (await version.WaitAsync(script.Cancellation).ConfigureAwait(false)).AsSpan().SequenceEqual(unconfirmed);
     }
+
+    private static async ValueTask<bool> IsConfirmedAsync(SharedKey.Newest version, byte[]? unconfirmed, ScriptRun script) =>
+        unconfirmed is null || (await version.WaitAsync(script.Cancellation).ConfigureAwait(false)).AsSpan().SequenceEqual(unconfirmed);
 
     /// <summary>Takes the locks of this statement together with those of the statements that have arrived behind it (R83).</summary>
     private async ValueTask LockAheadAsync(SqlSession session, ScriptRun script,
@@ -205,7 +209,7 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         if (!TryLockTables(session, parameters, locks))
             return false;
         StatementRun run = FastPathRun.Begin(session, plan, parameters, mayReadClock: true).Statement;
-        return _change.TryListLocks(locks, run, new SqlValue[plan.Width]);
+        return _change.TryListLocks(locks, run, _seed);
     }
 
     private async ValueTask<StatementResult> ChangeAsync(SqlSession session, ScriptRun script, TransactionStore store, bool hasSnapshot)
@@ -217,7 +221,8 @@ internal sealed class RowChange(StatementPlan plan, SqlType[] givenTypes, string
         if (!_change.IsSingleRow)
             return await SqlSession.RunToEndAsync(script, plan, run, countsRows: true).ConfigureAwait(false);
         await using System.Runtime.CompilerServices.ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
-        SqlValue[]? row = await _change.ChangeOneAsync(run, new SqlValue[plan.Width], hasSnapshot).ConfigureAwait(false);
+        SqlValue[]? row = await _change.ChangeOneAsync(run, _seed, hasSnapshot).ConfigureAwait(false);
+        Invariant.Check(Array.TrueForAll(_seed, static slot => slot.IsNull));
         StatementResult result = _counts?[row is null ? 0 : 1] ?? Show(row, run);
         if (references is not null)
             await references.CompleteAsync(run).ConfigureAwait(false);

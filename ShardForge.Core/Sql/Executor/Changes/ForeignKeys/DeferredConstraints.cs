@@ -21,6 +21,10 @@ internal sealed class DeferredConstraints : IDeferredChecks
     // The events of exclusion constraints, which the commit checks once more.
     private ImmutableList<KeyEvent> _guarded = [];
     private bool? _allChosen;
+    private (State State, Action Undo) _saved;
+
+    private readonly record struct State(ImmutableList<Pending> Events, ImmutableList<KeyEvent> Keys, ImmutableList<KeyEvent> Guarded,
+        ImmutableDictionary<(long Table, int Key), bool> Chosen, bool? AllChosen);
 
     /// <summary>A foreign key check, or a constraint trigger if <paramref name="Trigger"/> is set.</summary>
     private readonly record struct Pending(
@@ -34,12 +38,16 @@ internal sealed class DeferredConstraints : IDeferredChecks
     /// <summary>For each queue whose triggers are firing, the test whether it still has events of a table.</summary>
     public List<Func<long, bool>> Firing { get; } = [];
 
+    // Most statements set a savepoint and defer nothing, so they share one action.
     public Action SetSavepoint()
     {
-        (ImmutableList<Pending> events, ImmutableList<KeyEvent> keys, ImmutableList<KeyEvent> guarded) = (_events, _keys, _guarded);
-        (ImmutableDictionary<(long, int), bool> chosen, bool? allChosen) = (_chosen, _allChosen);
-        return () => (_events, _keys, _guarded, _chosen, _allChosen) = (events, keys, guarded, chosen, allChosen);
+        State now = new(_events, _keys, _guarded, _chosen, _allChosen);
+        if (_saved.State != now)
+            _saved = (now, RestoreTo(now));
+        return _saved.Undo;
     }
+
+    private Action RestoreTo(State earlier) => () => (_events, _keys, _guarded, _chosen, _allChosen) = earlier;
 
     public void Add(IEnumerable<ForeignKeyEvent> events) => _events = _events.AddRange(events.Select(static each => new Pending(each)));
 

@@ -161,16 +161,18 @@ internal sealed class ForeignKeyQueue(CatalogImage catalog, DeferredConstraints 
             // The checks see all that the statement has written.
             checking ??= Position == 0 ? null : run.View.IsFrozen ? run.With(run.View.Thaw()) : run;
             using SpilledEvents? spilled = _spilled;
-            IEnumerable<List<ForeignKeyEvent>> round = spilled?.Read().Append(_events) ?? [_events];
+            List<ForeignKeyEvent> last = _events;
             (_events, _spilled, _spilledCount, _hasChangedRows) = ([], null, 0, false);
             if (_triggers?.HasEvents == true)
             {
-                await _triggers.FireAsync(round.SelectMany(static some => some), checking, this, run).ConfigureAwait(false);
+                await _triggers.FireAsync(spilled?.Read().SelectMany(static some => some).Concat(last) ?? last, checking, this, run)
+                    .ConfigureAwait(false);
                 continue;
             }
 
-            foreach (List<ForeignKeyEvent> events in round)
+            foreach (List<ForeignKeyEvent> events in spilled?.Read() ?? [])
                 await ProcessAsync(events, checking!).ConfigureAwait(false);
+            await ProcessAsync(last, checking!).ConfigureAwait(false);
         }
 
         if (_keys is not { } keys)
