@@ -70,6 +70,40 @@ public sealed class TableLeaseTests
         Assert.That(await reader.RunAsync(text), Is.EqualTo("12"));
     }
 
+    [TestCase("update {0} set n = 1", "12")]
+    [TestCase("truncate {0}; insert into {0} values (1, 5)", "5")]
+    [TestCase("alter table {0} drop column n cascade; alter table {0} add n int default 2", "24")]
+    public async Task R96_The_queries_of_a_volatile_function_send_no_message_and_see_the_next_write(string change, string answer)
+    {
+        string table = await CreateWithLoopAsync(), text = $"select {table}_sum()";
+        await using ShardForgeConnection first = await _cluster[0].OpenAsync("select 1"), second = await _cluster[1].OpenAsync("select 1");
+        await Task.WhenAll(UntilLocalAsync(first, text, tripsMax: 2), UntilLocalAsync(second, text, tripsMax: 2));
+        await _cluster[2].RunAsync(change.Replace("{0}", table, StringComparison.Ordinal));
+        Assert.That(await first.RunAsync(text), Is.EqualTo(answer));
+        Assert.That(await second.RunAsync(text), Is.EqualTo(answer));
+    }
+
+    [Test]
+    public async Task R96_A_leased_query_of_a_function_sees_the_writes_of_its_transaction()
+    {
+        string table = await CreateWithLoopAsync(), text = $"select {table}_sum()";
+        await using ShardForgeConnection session = await _cluster[1].OpenAsync("begin");
+        await session.RunAsync($"update {table} set n = 0 where id = 3; delete from {table} where id = 4");
+        await UntilLocalAsync(session, text, tripsMax: 2);
+        Assert.That(await session.RunAsync(text), Is.EqualTo("100"));
+    }
+
+    [Test]
+    public async Task R96_A_function_at_repeatable_read_keeps_its_snapshot_beside_a_lease()
+    {
+        string table = await CreateWithLoopAsync(), text = $"select {table}_sum()";
+        await using ShardForgeConnection earlier = await _cluster[1].OpenAsync($"begin isolation level repeatable read; {text}");
+        await _cluster[2].RunAsync($"update {table} set n = 1");
+        await using ShardForgeConnection later = await _cluster[1].OpenAsync("select 1");
+        await UntilLocalAsync(later, text, tripsMax: 2);
+        Assert.That(await earlier.RunAsync(text), Is.EqualTo("120"));
+    }
+
     [Test]
     public async Task R96_No_lease_is_granted_over_a_prewrite_lock()
     {
@@ -96,12 +130,22 @@ public sealed class TableLeaseTests
         replica.LocksSeenBefore(long.MaxValue).Any(held => held.Key.AsSpan().SequenceEqual(key));
 
     // Without a lease, a scan needs a message on every node, and a point read on two of them.
-    private static Task UntilLocalAsync(ShardForgeConnection reader, string text) => SqlCalls.UntilAsync(async () =>
+    private static Task UntilLocalAsync(ShardForgeConnection reader, string text, int tripsMax = 0) => SqlCalls.UntilAsync(async () =>
     {
         for (int i = 0; i < 16; i++)
             await reader.RunAsync(text);
-        return await TripCalls.CountAsync(() => reader.RunAsync(text)) == 0;
+        return await TripCalls.CountAsync(() => reader.RunAsync(text)) <= tripsMax;
     }, "a read without a message");
+
+    private async Task<string> CreateWithLoopAsync()
+    {
+        string table = await CreateAsync();
+        await _cluster[0].RunAsync($"""
+            create function {table}_sum() returns int language plpgsql as 'declare s int := 0; v int;
+            begin for i in 1 .. 12 loop select n into v from {table} where id = i; s := s + coalesce(v, 0); end loop; return s; end'
+            """);
+        return table;
+    }
 
     private async Task<string> CreateAsync()
     {

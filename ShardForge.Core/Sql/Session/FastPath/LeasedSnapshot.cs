@@ -1,4 +1,5 @@
 using ShardForge.Sql.Planner;
+using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Session.FastPath;
@@ -21,6 +22,19 @@ internal static class LeasedSnapshot
         EvaluationContext evaluation = session.CreateContext(plan.Catalog).WithCancellation(script.Cancellation);
         return ReferenceEquals(script.Text.GetPlan(index, plan.Catalog, script.Parameters, evaluation, session.Settings.View), plan)
             ? (plan, Count(session, snapshot)) : null;
+    }
+
+    /// <summary>Begins a routine's query at READ COMMITTED, and returns its view. Returns null if it has to take a snapshot.</summary>
+    public static StoreView? TryBegin(SqlSession session, StatementPlan plan, TransactionStore store)
+    {
+        if (Peek(session, plan) is not { IsZero: false } snapshot
+            || store.TryViewLeased(session.Engine.Catalogs, plan.Catalog, snapshot) is not { } view)
+        {
+            return null;
+        }
+
+        Count(session, snapshot);
+        return view;
     }
 
     private static Timestamp Peek(SqlSession session, StatementPlan plan) =>

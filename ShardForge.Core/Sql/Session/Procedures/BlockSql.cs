@@ -9,6 +9,7 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Routines;
 using ShardForge.Sql.Rows.Transactions;
+using ShardForge.Sql.Session.FastPath;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -177,6 +178,8 @@ internal sealed class BlockSql
         if (sql is not null && use == RowsUse.Now && FindRowChange(sql) is { } known
             && await TryChangeRowAsync(known, parsed.Text).ConfigureAwait(false) is { } changed)
             return changed;
+        if (sql is not null && use == RowsUse.Now && TryStartLeased(sql, parsed.Text) is { } read)
+            return read;
         for (int restarts = 0; ; restarts++)
         {
             if (await TryStartAsync(parsed, sql, arguments, use, restarts).ConfigureAwait(false) is { } rows)
@@ -213,6 +216,22 @@ internal sealed class BlockSql
             MustFinish = plan.IsChange
                 || (parsed.Statement is Query { With: { } with } && with.Tables.Any(static table => table.Body is not Query)),
         }, use);
+    }
+
+    /// <summary>Starts a query on the <c>table_lease</c> fast path, which sends no message (R96). Otherwise does nothing.</summary>
+    private BlockRows? TryStartLeased(EmbeddedSql sql, string text)
+    {
+        if (_store is not { HasCommittedCatalog: true, Mode.ReadsPast: false } store || !Session.Lease.IsCertain
+            || _context.Plans.FindPlan(sql, _runner) is not { Plan: { ConstantError: null, LeasableRows: not null } plan } binding
+            || plan.Estimates.AreOutdated || plan.Estimates.AreDue(_context.Evaluation.StatementStart)
+            || LeasedSnapshot.TryBegin(Session, plan, store) is not { } view)
+            return null;
+        store.Tables!.BeginStatement();
+        SetSavepoints();
+        store.ChooseReading(plan);
+        SqlValue[] parameters = _runner.Variables.Copy(binding.Slots);
+        StatementRun run = Run.With(view).ForRoutine(plan, parameters, _context.Evaluation);
+        return new BlockRows(text, binding.Shape, ResultRows.ReadAsync(plan, run)) { Binding = binding, Parameters = parameters };
     }
 
     /// <summary>Adds an INSERT to the call's batch, if it can take the <c>batched_insert</c> fast path. Otherwise does nothing.</summary>
