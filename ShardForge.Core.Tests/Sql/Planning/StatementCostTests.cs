@@ -24,10 +24,10 @@ public sealed class StatementCostTests
     [OneTimeTearDown]
     public async Task CloseAsync() => await _node.DisposeAsync();
 
-    [TestCase("insert into child values (1000 + $1, $1, 1, 0)", 9_000)]
-    [TestCase("update child set n = n + 1 where id = $1", 5_700)]
-    [TestCase("update parent set n = n + 1 where id = $1", 10_600)]
-    [TestCase("select n from child where id = $1 for update", 3_800)]
+    [TestCase("insert into child values (1000 + $1, $1, 1, 0)", 7_600)]
+    [TestCase("update child set n = n + 1 where id = $1", 4_300)]
+    [TestCase("update parent set n = n + 1 where id = $1", 8_800)]
+    [TestCase("select n from child where id = $1 for update", 3_400)]
     public async Task A_statement_for_one_row_in_a_transaction_allocates_little(string text, int bytesMax)
     {
         const int Runs = 50;
