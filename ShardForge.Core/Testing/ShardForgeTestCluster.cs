@@ -114,8 +114,8 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             int index = _nodes.Length;
             if (index >= NodesMax)
                 throw new InvalidOperationException($"There are {index} nodes already; more are not possible.");
-            added = NewNode(index,
-                isClient ? null : new IPEndPoint(IPAddress.Loopback, _options.Transport == TestTransport.Tcp ? FreePorts(1)[0] : index + 1));
+            int port = _options.Transport == TestTransport.Tcp ? FreePorts(1)[0] : index + 1;
+            added = NewNode(index, isClient ? null : new IPEndPoint(IPAddress.Loopback, port));
             _nodes = [.. _nodes, added];
         }
 
