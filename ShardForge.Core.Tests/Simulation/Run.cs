@@ -98,7 +98,7 @@ internal sealed class Run(World world, Dice dice)
             Faults = options.Faults.Length == 0 ? plan.Faults : options.Faults.Split(','),
         };
         Knobs.Choose(dice.Split(), plan.Has(Setup.Full));
-        LimitKnobs.Choose(dice.Split(), options.Knobs, plan.Has(Setup.Full) ? FullDisks.SmallLimit : null);
+        LimitKnobs.Choose(dice.Split(), options.Knobs, plan.Has(Setup.Full) ? FullDisks.Limits : null);
         Homes.ColocatesByDefault = () => plan.Colocates;
         StagedOutcomes.DefaultBufferBytes = plan.StagingBytes;
         Report.Begin(options, plan.ToString());

@@ -189,7 +189,7 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
             ReaderThreads.Start(reads, index);
     }
 
-    private sealed class PhysicalFile(string path, SafeFileHandle handle) : IFile, INonBlockingFile
+    private sealed class PhysicalFile(string path, SafeFileHandle handle) : IFile, INonBlockingFile, IAllocatingFile
     {
         private readonly Lock _gate = new();
         private readonly List<PhysicalRegion> _regions = [];
@@ -209,6 +209,8 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
         public void Write(ReadOnlySpan<byte> bytes, long offset) => RandomAccess.Write(handle, bytes, offset);
 
         public void SetLength(long bytes) => RandomAccess.SetLength(handle, bytes);
+
+        public void TryAllocate(long bytes) => LinuxCalls.TryAllocate(handle, bytes);
 
         public void Preallocate(long bytes)
         {

@@ -21,6 +21,13 @@ internal interface IVolumes
     long? GetTotalBytes(string directory) => null;
 }
 
+/// <summary>A file that can get its blocks without writing them.</summary>
+internal interface IAllocatingFile
+{
+    /// <summary>Extends the file to this length with allocated blocks, or as far as its volume can do that.</summary>
+    void TryAllocate(long bytes);
+}
+
 /// <summary>The free space of a volume, and its size if that is known.</summary>
 internal sealed record VolumeSpace(long FreeBytes, long? TotalBytes);
 

@@ -28,13 +28,14 @@ internal sealed class ErasedRangePurge(NodeCore core, OpenReplicas replicas, Log
             {
                 (replica.Engine as LsmEngine)?.ReviewRoom();
                 bool isTight = core.Disks.NeedsSpace;
-                if ((core.Disks.Find(replica.Replica) ?? core.Disks.Home).Reserve is { Space: { } space, MarginBytes: var margin })
+                if ((core.Disks.Find(replica.Replica) ?? core.Disks.Home).Reserve is { Space: { } space, MarginBytes: var margin } reserve)
                 {
                     isTight |= space.FreeBytes < TightMargins * margin;
 
                     // The log keeps what a memtable has, so one that no longer fits on the disk holds on to twice its size.
                     long share = (core.Disks.NeedsSpace ? 0 : space.FreeBytes - margin) / 4;
-                    if (isTight && replica.EngineStatistics?.MemtableBytes > Math.Max(margin / 8, share))
+                    long bytesMax = reserve.IsShort ? margin / 2 / Math.Max(1, replicas.Shards.Count) : Math.Max(margin / 8, share);
+                    if ((isTight || reserve.IsShort) && replica.EngineStatistics?.MemtableBytes > bytesMax)
                         release.Want(replica.Replica);
                 }
 

@@ -24,6 +24,9 @@ internal interface IReplicaDisk
     /// <summary>Whether so many bytes fit on the replica's disk without causing writes to be refused.</summary>
     bool HasRoomFor(long bytes);
 
+    /// <summary>Tells the disk's reserve that the replica has written so many bytes to its engine.</summary>
+    void NoteApplied(int bytes);
+
     /// <summary>Whether a key is one of the application's, or belongs to one of its tables.</summary>
     bool IsUserData(ReadOnlySpan<byte> key);
 }

@@ -446,6 +446,10 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
     /// <summary>The engine's statistics, or null if it is closed.</summary>
     public StorageStatistics? EngineStatistics => _core.Engine.GetStatistics();
 
+    /// <summary>The disk space that the replica needs until its log can be freed (R34).</summary>
+    /// <remarks>The commit of a prewrite cannot be refused, and writes its values once more, to the log and to the engine.</remarks>
+    public long UnflushedBytes => (EngineStatistics?.MemtableBytes ?? 0) + (2 * _locks.Bytes);
+
     /// <summary>Calls a function that reads the engine, which stays open meanwhile. Returns false if the engine is closed.</summary>
     public bool TryReadEngine(Action<IStorageEngine, ShardShape> read)
     {

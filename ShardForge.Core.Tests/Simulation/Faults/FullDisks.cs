@@ -11,11 +11,11 @@ internal sealed class FullDisks(Nemesis nemesis)
     /// <summary>The size from which a transaction is staged, which is a quarter of the reserve as in the product.</summary>
     public const int StagingBytes = ReserveBytes / 4;
 
-    /// <summary>The limit that must shrink with the reserve, or the entries in flight when a disk fills would take all of it.</summary>
-    public const string SmallLimit = "StagedPublisher.StepBytesMax";
-
     // The ballast has 4 MB, which is more than a node needs to admit puts again.
     private const int Parts = 250, PartBytes = 16_000;
+
+    // A node that has missed more than the entries in flight may need a snapshot. The manual counts it as down if its disk fills then.
+    private const int EntriesBehindMax = 50;
 
     private const string Load = """
         insert into ballast select g, (select string_agg(md5(g || '/' || i), '') from generate_series(1, 500) i)
@@ -27,6 +27,14 @@ internal sealed class FullDisks(Nemesis nemesis)
 
     private readonly World _world = nemesis.World;
     private readonly Dice _dice = nemesis.Dice;
+
+    /// <summary>The limits that keep their real proportion to the reserve, or to a block of the log, which pads each batch.</summary>
+    public static Dictionary<string, long> Limits { get; } = new(StringComparer.Ordinal)
+    {
+        ["StagedPublisher.StepBytesMax"] = ReserveBytes / 64,
+        ["DroppedRangeSweeper.LargeBytes"] = ReserveBytes / 2,
+        ["NodeLogOptions.LargeBytesPerBatch"] = ReserveBytes / 32,
+    };
 
     public static Task StrikeAsync(Nemesis nemesis) => new FullDisks(nemesis).RunAsync();
 
@@ -48,9 +56,10 @@ internal sealed class FullDisks(Nemesis nemesis)
 
         // One of three nodes may be down, and the others need not all be full.
         Machine[] order = _dice.Some(_world.Members, _world.Members.Count);
-        Machine? lost = order.Length == 3 && _dice.OneIn(4) ? order[2] : null;
+        Machine[] behind = await FindBehindAsync();
+        Machine? lost = order.Length == 3 && _dice.OneIn(4) && behind.All(each => each == order[2]) ? order[2] : null;
         Machine[] full = order[.._dice.Pick(order.Length, order.Length, _dice.Between(1, order.Length))];
-        full = [.. full.Where(each => each != lost)];
+        full = [.. full.Except(behind).Where(each => each != lost)];
         using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.FullDisk | Effects.LostHistory,
             $"The disk of {string.Join(" and ", full.Select(static each => each.Name))} stays full"
             + (lost is null ? "" : $", and {lost.Name} is off"));
@@ -62,7 +71,7 @@ internal sealed class FullDisks(Nemesis nemesis)
         Machine[] serving = [.. _world.Serving.Where(each => each != lost)];
         await nemesis.LastAsync();
         await Task.Delay(TimeSpan.FromSeconds(1));
-        if (_dice.OneIn(2))
+        if (_dice.OneIn(2) && full.Length > 0)
         {
             foreach (Machine machine in _dice.Some(full, _dice.Between(1, full.Length)))
                 machine.CutPower().Dispose();
@@ -92,17 +101,27 @@ internal sealed class FullDisks(Nemesis nemesis)
     // A disk that fills before its node has got the ballast can never hold it, and so cannot be part of a majority.
     private async Task UntilReplicatedAsync()
     {
-        List<(ShardId Shard, LogIndex Index)> applied = [];
-        foreach (Machine machine in _world.Members)
-        {
-            applied.AddRange(await machine.CallAsync(static node =>
-                Task.FromResult(node.Db?.Node.Replicas.Select(static each => (each.Shard, each.AppliedIndex)).ToArray())) ?? []);
-        }
-
+        (Machine Machine, ShardId Shard, LogIndex Index)[] applied = await ReadAppliedAsync();
         await World.UntilAsync("every node has the ballast", () => World.FindAsync(_world.Members, machine => machine.CallAsync(
-            node => Task.FromResult(node.Db is { } db && applied.TrueForAll(wanted =>
+            node => Task.FromResult(node.Db is { } db && applied.All(wanted =>
                 db.Node.Replicas.Any(each => each.Shard == wanted.Shard && each.AppliedIndex >= wanted.Index)) ? null : "it is behind"),
             otherwise: "it does not answer")));
+    }
+
+    private async Task<Machine[]> FindBehindAsync() => [.. (await ReadAppliedAsync()).GroupBy(static each => each.Shard)
+        .SelectMany(static shard => shard.Where(each => each.Index.Value + EntriesBehindMax < shard.Max(static it => it.Index.Value)))
+        .Select(static each => each.Machine).Distinct()];
+
+    private async Task<(Machine Machine, ShardId Shard, LogIndex Index)[]> ReadAppliedAsync()
+    {
+        List<(Machine, ShardId, LogIndex)> applied = [];
+        foreach (Machine machine in _world.Members)
+        {
+            applied.AddRange(await machine.CallAsync(node =>
+                Task.FromResult(node.Db?.Node.Replicas.Select(each => (machine, each.Shard, each.AppliedIndex)).ToArray())) ?? []);
+        }
+
+        return [.. applied];
     }
 
     // Without this, a trace does not show where the space has gone.

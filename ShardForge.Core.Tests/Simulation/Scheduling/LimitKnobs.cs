@@ -54,8 +54,8 @@ internal static class LimitKnobs
     /// <summary>Makes some limits and periods small. Each has its own dice, so that it keeps its value when others are left out.</summary>
     /// <param name="dice">The source of all choices.</param>
     /// <param name="names">The knobs to set, <see cref="Every"/>, <see cref="None"/>, or nothing if the seed is to choose.</param>
-    /// <param name="required">A knob that is set in any case, or null.</param>
-    public static void Choose(Dice dice, string names, string? required = null)
+    /// <param name="required">The knobs that have a given value in any case, or null.</param>
+    public static void Choose(Dice dice, string names, Dictionary<string, long>? required = null)
     {
         (ulong salt, int oneIn) = (dice.Next(), dice.Pick(0, 10, 4, 2, 1));
         Type[] tables = [.. Probes.Assemblies.Select(static each => Assembly.Load(each).GetType(HookAttribute.Table)!)];
@@ -64,7 +64,8 @@ internal static class LimitKnobs
         {
             Dice own = DiceOf(knob.Name);
             long value = own.Pick(knob.Values);
-            bool isSmall = IsDrawn(knob.Name, own) || string.Equals(knob.Name, required, StringComparison.Ordinal);
+            bool isSmall = IsDrawn(knob.Name, own) || required?.ContainsKey(knob.Name) == true;
+            value = required?.GetValueOrDefault(knob.Name, value) ?? value;
             foreach (Type table in tables)
                 table.GetField(knob.Name)?.SetValue(null, isSmall ? value ^ (knob.Constant ?? 0) : 0);
             if (isSmall)

@@ -1,6 +1,7 @@
 using ShardForge.Admin;
 using ShardForge.Backup;
 using ShardForge.Backup.Schedule;
+using ShardForge.Common;
 using ShardForge.Sql;
 using ShardForge.Storage;
 using ShardForge.Testing;
@@ -49,6 +50,42 @@ public sealed class EmptyingFullDiskTests
         await RunOnFullDiskAsync(cluster, statement);
 
         await UntilStoredAsync(cluster, bytesMax: 2 * MiB);
+    }
+
+    [Test]
+    public async Task A_delete_frees_a_disk_that_fills_at_once_while_the_memtable_exceeds_the_reserve()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(s_options with { Nodes = 1, StorageEngine = StorageEngines.Lsm() });
+        await cluster[0].RunAsync(Load("big"));
+        await cluster[0].UntilPublishedAsync();
+        await cluster[0].Admin.CompactAsync();
+        await cluster[0].RunAsync(Load("kept", Rows / 2));
+        await cluster[0].UntilPublishedAsync();
+        await SqlCalls.UntilAsync(() => Task.FromResult(ReserveBytes(cluster) > MemtableBytes()), "the reserve covers the memtable");
+        Assert.That(MemtableBytes(), Is.GreaterThan(2 * MiB));
+        cluster.FilesOf(0).CapacityBytes -= cluster.FilesOf(0).GetFreeBytes("/");
+
+        await UntilDoneAsync("delete from big");
+
+        await UntilDoneAsync("insert into probe values (1)");
+        await SqlCalls.UntilAsync(() => Task.FromResult(!HasProblem(cluster[0], HealthProblemKinds.DiskFull)), "the disk has room");
+
+        long MemtableBytes() => cluster[0].Node.Replicas.Sum(static replica => replica.EngineStatistics!.MemtableBytes);
+        Task UntilDoneAsync(string statement) =>
+            UntilAsync(cluster, isKeptFull: false, async () => await cluster[0].RunAsync(statement).StateAsync() == "done", statement);
+    }
+
+    [Test]
+    public async Task The_reserve_shrinks_after_a_flush()
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(s_options with { Nodes = 1, StorageEngine = StorageEngines.Lsm() });
+        await cluster[0].RunAsync(Load("big"));
+        await cluster[0].UntilPublishedAsync();
+        await SqlCalls.UntilAsync(() => Task.FromResult(ReserveBytes(cluster) > 5 * MiB), "the reserve grows");
+
+        await cluster[0].Admin.CompactAsync();
+
+        await SqlCalls.UntilAsync(() => Task.FromResult(ReserveBytes(cluster) == MiB), "the reserve shrinks");
     }
 
     [Test]
@@ -225,7 +262,7 @@ public sealed class EmptyingFullDiskTests
         await cluster[0].UntilPublishedAsync();
         await cluster[0].Admin.CompactAsync();
         FaultyFileSystem disk = cluster.FilesOf(0);
-        await SqlCalls.UntilAsync(() => Task.FromResult(HasReserve(cluster, node: 0)), "the node has its reserve");
+        await SqlCalls.UntilAsync(() => Task.FromResult(ReserveBytes(cluster) == MiB), "the reserve has shrunk");
         disk.CapacityBytes -= disk.GetFreeBytes("/") - (4 * MiB);
 
         await cluster[0].Admin.StartPurgeAsync();
@@ -283,6 +320,14 @@ public sealed class EmptyingFullDiskTests
 
     private static bool HasReserve(ShardForgeTestCluster cluster, int node) =>
         cluster.FilesOf(node).FileExists(Path.Combine(cluster[node].Node.Config.DataDirectory!, "reserve"));
+
+    private static long ReserveBytes(ShardForgeTestCluster cluster)
+    {
+        if (!HasReserve(cluster, node: 0))
+            return 0;
+        using IFile file = cluster.FilesOf(0).Open(Path.Combine(cluster[0].Node.Config.DataDirectory!, "reserve"), FileOpenMode.Read);
+        return file.Length;
+    }
 
     // Another program takes whatever would let the node admit puts again, which is 2 MiB with the reserve.
     private static void KeepFull(ShardForgeTestCluster cluster, int node)

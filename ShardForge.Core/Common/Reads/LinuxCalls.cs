@@ -44,6 +44,13 @@ internal static unsafe partial class LinuxCalls
             _ = AdviseFile(file, 0, 0, RandomReads);
     }
 
+    /// <summary><c>fallocate</c>, which not every file system has. On other platforms it does nothing.</summary>
+    public static void TryAllocate(SafeFileHandle file, long bytes)
+    {
+        if (AreKnown)
+            _ = Allocate(file, 0, 0, bytes);
+    }
+
     /// <summary><c>io_uring_setup</c>.</summary>
     public static int SetUpRing(int entries, uint* parameters) => (int)Call(425, entries, (nint)parameters, 0, 0, 0, 0);
 
@@ -87,6 +94,9 @@ internal static unsafe partial class LinuxCalls
 
     [LibraryImport("libc", EntryPoint = "madvise")]
     private static partial int Advise(byte* address, nuint bytes, int advice);
+
+    [LibraryImport("libc", EntryPoint = "fallocate")]
+    private static partial int Allocate(SafeFileHandle file, int mode, long offset, long bytes);
 
     [LibraryImport("libc", EntryPoint = "posix_fadvise")]
     private static partial int AdviseFile(SafeFileHandle file, long offset, long bytes, int advice);

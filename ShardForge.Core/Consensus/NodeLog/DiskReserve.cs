@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Security.Cryptography;
 using Microsoft.Extensions.Logging;
 using ShardForge.Common;
@@ -21,6 +22,8 @@ namespace ShardForge.Consensus.NodeLog;
 /// The file's blocks are really allocated, so that nobody else can use them. The file grows in small steps after the open, so startup does
 /// not wait for it. Another program can also consume the released space; then deletes are refused too, and only the log's own reserve
 /// remains, for votes.
+/// <para>Only a flush frees the log, so the file also has an <i>extra</i> part for what the replicas have yet to flush beyond a quarter of
+/// the reserve. With 100 MiB in memtables, a reserve of 32 MiB grows to 128 MiB. It shrinks again ten seconds after the flushes.</para>
 /// <para>A dedicated thread does the slow file I/O. Any thread may use <see cref="HasRoom"/> and <see cref="ReportFull"/>.</para>
 /// </remarks>
 internal sealed class DiskReserve : IAsyncDisposable
@@ -29,7 +32,8 @@ internal sealed class DiskReserve : IAsyncDisposable
 
     private const int StepBytes = 1024 * 1024, NearlyFullReserves = 64;
     private static readonly TimeSpan s_startDelay = TimeSpan.FromSeconds(1), s_stepDelay = TimeSpan.FromMilliseconds(20),
-        s_lookDelay = TimeSpan.FromSeconds(1), s_fullLookDelay = TimeSpan.FromMilliseconds(200);
+        s_lookDelay = TimeSpan.FromSeconds(1), s_fullLookDelay = TimeSpan.FromMilliseconds(200),
+        s_shrinkDelay = TimeSpan.FromSeconds(10);
     private readonly object _gate = new();                                  // a monitor: the thread waits on it
     private readonly IFileSystem _files;
     private readonly string _directory, _path;
@@ -38,8 +42,10 @@ internal sealed class DiskReserve : IAsyncDisposable
     private readonly Thread _thread;
     private readonly TaskCompletionSource _ended = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private long _heldBytes;                                                // written by the reserve's thread only, once it runs
+    private long _neededAt;                                                 // used by the reserve's thread only
+    private long _appliedBytes;                                             // since the replicas were last asked
     private bool _isReported, _isStopped;
-    private volatile bool _hasRoom = true;
+    private volatile bool _hasRoom = true, _isShort;
     private volatile VolumeSpace? _space;
 
     /// <param name="files">The node's file system.</param>
@@ -60,6 +66,12 @@ internal sealed class DiskReserve : IAsyncDisposable
 
     /// <summary>Raised on the reserve's thread when the disk becomes full, so that other components can free space.</summary>
     public event Action? BecameFull;
+
+    /// <summary>Tells, on the reserve's thread, how much space the replicas on this disk need until their log can be freed.</summary>
+    public Func<long> UnflushedBytes { get; set; } = static () => 0;
+
+    /// <summary>Whether the disk is too tight to reserve the space for all flushes, so that they should happen now.</summary>
+    public bool IsShort => _isShort;
 
     /// <summary>Whether writes that use more disk space are admitted.</summary>
     public bool HasRoom => _hasRoom;
@@ -115,6 +127,16 @@ internal sealed class DiskReserve : IAsyncDisposable
             Monitor.PulseAll(_gate);
     }
 
+    /// <summary>Counts what a replica has written to its memtable, so that the file keeps up with a load. Does not block.</summary>
+    public void NoteApplied(int bytes)
+    {
+        long applied = Interlocked.Add(ref _appliedBytes, bytes);
+        if (applied < LookBytes || applied - bytes >= LookBytes)
+            return;
+        lock (_gate)
+            Monitor.PulseAll(_gate);
+    }
+
     /// <summary>Reports that a write found the disk full. Does not block.</summary>
     public void ReportFull()
     {
@@ -126,7 +148,7 @@ internal sealed class DiskReserve : IAsyncDisposable
         }
     }
 
-    /// <summary>Stops the thread and leaves the file in place. May be called more than once.</summary>
+    /// <summary>Stops the thread and leaves the file in place, without its extra part. May be called more than once.</summary>
     public async ValueTask DisposeAsync()
     {
         lock (_gate)
@@ -137,6 +159,8 @@ internal sealed class DiskReserve : IAsyncDisposable
 
         await _ended.Task.ConfigureAwait(false);
     }
+
+    private long LookBytes => _bytes / 8;
 
     private void Run()
     {
@@ -171,6 +195,15 @@ internal sealed class DiskReserve : IAsyncDisposable
             }
         }
 
+        try
+        {
+            ShrinkTo(_bytes);
+        }
+        catch (Exception error)
+        {
+            NodeLogMessages.NoReserve(_logger, _directory, error);
+        }
+
         _ended.TrySetResult();
     }
 
@@ -178,7 +211,7 @@ internal sealed class DiskReserve : IAsyncDisposable
     {
         lock (_gate)
         {
-            if (!_isReported && !_isStopped)
+            if (!_isReported && !_isStopped && Interlocked.Read(ref _appliedBytes) < LookBytes)
                 Monitor.Wait(_gate, delay);
             isReported = _isReported;
             _isReported = false;
@@ -198,7 +231,18 @@ internal sealed class DiskReserve : IAsyncDisposable
             return s_fullLookDelay;
         }
 
-        long free = Measure().FreeBytes;
+        Interlocked.Exchange(ref _appliedBytes, 0);
+        long quarter = _bytes / 4, wanted = _bytes + (UnflushedBytes() / quarter * quarter);
+        if (wanted >= _heldBytes)
+            _neededAt = Stopwatch.GetTimestamp();
+        else if (!isRoomy || _space?.FreeBytes < _heldBytes || Stopwatch.GetElapsedTime(_neededAt) > s_shrinkDelay)
+            ShrinkTo(wanted);
+
+        // The extra part leaves as much free as it takes, so that the flushes fit without it. What it does not cover counts as used.
+        long free = Math.Min(Measure().FreeBytes, long.MaxValue / 2);
+        long fitting = _bytes + (isRoomy ? Math.Max(0, free + _heldBytes - (2 * _bytes)) / 2 : 0);
+        _isShort = wanted > fitting;
+        free -= Math.Max(0, wanted - Math.Max(_heldBytes, _bytes));
         if (isRoomy && (free < _marginBytes || !_hasRoom))
         {
             isRoomy = false;
@@ -206,14 +250,14 @@ internal sealed class DiskReserve : IAsyncDisposable
             return s_fullLookDelay;
         }
 
-        if (!isRoomy && free < _bytes - _heldBytes + (2 * _marginBytes))
+        if (!isRoomy && free < Math.Max(0, _bytes - _heldBytes) + (2 * _marginBytes))
             return s_fullLookDelay;
-        if (_heldBytes < _bytes)
+        if (Math.Min(wanted, fitting) is var target && _heldBytes < target)
         {
-            if (!TryGrow())
+            if (!TryGrow(target, wanted == _bytes ? StepBytes : Math.Max(StepBytes, quarter)))
                 return s_fullLookDelay;
-            if (_heldBytes < _bytes)
-                return isRoomy ? s_stepDelay : TimeSpan.Zero;
+            if (_heldBytes < target)
+                return isRoomy && wanted == _bytes ? s_stepDelay : TimeSpan.Zero;
         }
 
         if (!isRoomy)
@@ -226,6 +270,17 @@ internal sealed class DiskReserve : IAsyncDisposable
         return s_lookDelay;
     }
 
+    private void ShrinkTo(long bytes)
+    {
+        if (_heldBytes <= bytes)
+            return;
+        _heldBytes = bytes;
+        if (!_files.FileExists(_path))
+            return;
+        using IFile file = _files.Open(_path, FileOpenMode.ReadWrite);
+        file.SetLength(bytes);
+    }
+
     private long StoredBytes()
     {
         if (!_files.FileExists(_path))
@@ -234,12 +289,12 @@ internal sealed class DiskReserve : IAsyncDisposable
         return file.Length;
     }
 
-    private bool TryGrow()
+    private bool TryGrow(long target, long stepBytes)
     {
         try
         {
             using IFile file = _files.Open(_path, _files.FileExists(_path) ? FileOpenMode.ReadWrite : FileOpenMode.CreateNew);
-            Fill(file, Math.Min(_bytes, Math.Max(_heldBytes, file.Length) + StepBytes));
+            Fill(file, Math.Min(target, Math.Max(_heldBytes, file.Length) + stepBytes));
             _heldBytes = file.Length;
             return true;
         }
@@ -255,6 +310,7 @@ internal sealed class DiskReserve : IAsyncDisposable
     {
         if (_files.TraitsOf(_directory).KeepsRoom)
         {
+            (file as IAllocatingFile)?.TryAllocate(bytes);
             file.Preallocate(bytes);
             return;
         }

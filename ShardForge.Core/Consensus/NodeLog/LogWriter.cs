@@ -113,9 +113,10 @@ internal sealed partial class LogWriter
     }
 
     /// <summary>Refuses a command whose segments would not fit on the disk, because no record of its replica could pass it (R34).</summary>
+    /// <remarks>A command that is large beside the reserve also needs the space for its flush.</remarks>
     public void RequireSpaceFor(long bytes)
     {
-        if (NeededFor(bytes) is not (> 0 and long needed) || _options.Reserve()?.SpareBytes is not { } spare || needed <= spare)
+        if (NeededFor(bytes) + (bytes > _options.DiskReserveBytes / 2 ? bytes : 0) is not (> 0 and long needed) || _options.Reserve()?.SpareBytes is not { } spare || needed <= spare)
             return;
         if (_options.HasRoom())
             _options.DiskIsFull?.Invoke();

@@ -3,6 +3,7 @@ using ShardForge.Admin;
 using ShardForge.Common;
 using ShardForge.Consensus;
 using ShardForge.Consensus.NodeLog;
+using ShardForge.Replication;
 
 namespace ShardForge.Node.Disks;
 
@@ -20,6 +21,9 @@ internal sealed class NodeDisks(NodeCore core, DiskPlan plan, long reserveBytes)
     /// <summary>Raised on any thread when a disk becomes full.</summary>
     public event Action? BecameFull;
 
+    /// <summary>Returns the open replicas of shards, whose flushes the reserves provide for.</summary>
+    public Func<IEnumerable<ShardReplica>> Shards { get; set; } = static () => [];
+
     /// <summary>All directories, beginning with the data directory.</summary>
     public IReadOnlyList<Disk> All => _all;
 
@@ -36,7 +40,7 @@ internal sealed class NodeDisks(NodeCore core, DiskPlan plan, long reserveBytes)
     public void Start()
     {
         Home.Reserve = core.Directory.Reserve;
-        Home.Reserve?.BecameFull += OnBecameFull;
+        Attach(Home, Home.Reserve);
         foreach (Disk disk in Present.Skip(1))
             StartReserve(disk);
     }
@@ -46,7 +50,7 @@ internal sealed class NodeDisks(NodeCore core, DiskPlan plan, long reserveBytes)
         if (reserveBytes == 0)
             return;
         DiskReserve reserve = new(_files, disk.Path, reserveBytes, core.NodeId, core.Loggers.CreateLogger("ShardForge.Log"));
-        reserve.BecameFull += OnBecameFull;
+        Attach(disk, reserve);
         reserve.Start();
         disk.Reserve = reserve;
     }
@@ -166,5 +170,10 @@ internal sealed class NodeDisks(NodeCore core, DiskPlan plan, long reserveBytes)
             await disk.ReleaseAsync().ConfigureAwait(false);
     }
 
-    private void OnBecameFull() => BecameFull?.Invoke();
+    private void Attach(Disk disk, DiskReserve? reserve)
+    {
+        reserve?.BecameFull += () => BecameFull?.Invoke();
+        reserve?.UnflushedBytes =
+            () => Shards().Where(each => (Find(each.Replica) ?? Home) == disk).Sum(static each => each.UnflushedBytes);
+    }
 }

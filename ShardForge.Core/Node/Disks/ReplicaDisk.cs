@@ -22,6 +22,8 @@ internal sealed class ReplicaDisk(NodeCore core, Disk disk) : IReplicaDisk
 
     public bool HasRoomFor(long bytes) => core.Config.DataDirectory is null || core.Disks.HasRoomFor(disk, bytes);
 
+    public void NoteApplied(int bytes) => disk.Reserve?.NoteApplied(bytes);
+
     // A user table's storage id is negative, or above those of the catalog.
     public bool IsUserData(ReadOnlySpan<byte> key)
     {

@@ -203,6 +203,7 @@ internal sealed class ApplyLoop(
         }
 
         stall.End(state.AppliedIndex);
+        Options.Disk?.NoteApplied(Batch.Encoded.Length);
     }
 
     private async ValueTask ApplySplitAsync(CommittedEntry entry, CancellationToken cancellationToken)

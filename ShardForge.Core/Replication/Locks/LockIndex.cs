@@ -18,6 +18,9 @@ internal sealed class LockIndex
     /// <summary>The number of locks. Only the writer may read this.</summary>
     public int Count { get; private set; }
 
+    /// <summary>The size of all locks with their values.</summary>
+    public long Bytes { get => Volatile.Read(ref field); private set => Volatile.Write(ref field, value); }
+
     /// <summary>
     /// Enumerates every lock that is present throughout the enumeration, and possibly some that are added or removed during it.
     /// </summary>
@@ -37,7 +40,9 @@ internal sealed class LockIndex
     public void Put(HeldLock held)
     {
         ulong hash = HashOf(held.Key);
-        if (Find(_slots, held.Key, hash, out int at) is not null)
+        HeldLock? replaced = Find(_slots, held.Key, hash, out int at);
+        Bytes += held.Bytes - (replaced?.Bytes ?? 0);
+        if (replaced is not null)
         {
             Volatile.Write(ref _slots[at].Lock, held);
             return;
@@ -64,13 +69,14 @@ internal sealed class LockIndex
         }
 
         Count--;
+        Bytes -= held.Bytes;
         Invariant.Check(Count <= _usedCount);
         if (slots.Length > SlotsKeptMax && Count < slots.Length / 64)
             Rebuild();
         return true;
     }
 
-    public void Clear() => (_slots, _usedCount, Count) = (new Slot[SlotsMin], 0, 0);
+    public void Clear() => (_slots, _usedCount, Count, Bytes) = (new Slot[SlotsMin], 0, 0, 0);
 
     private static ulong HashOf(ReadOnlySpan<byte> key) => KeyComparer.Hash(key) | (1UL << 63);
 

@@ -51,6 +51,9 @@ internal sealed class ReplicaLocks
     /// <summary>Whether no key is locked.</summary>
     public bool IsEmpty => Volatile.Read(ref _count) == 0;
 
+    /// <inheritdoc cref="LockIndex.Bytes"/>
+    public long Bytes => _byKey.Bytes;
+
     /// <summary>
     /// The locked keys in order, for <see cref="LockCursor"/>. If fetched before the engine snapshot, the map has every lock that a
     /// registered read can meet in that snapshot.
@@ -203,7 +206,8 @@ internal sealed class ReplicaLocks
         // is written.
         HeldLock? replaced = _byKey.Find(userKey);
         HeldLock added = new(
-            userKey, record, last?.Seen ?? _timeProvider.GetTimestamp(), replaced?.Lowest ?? Timestamp.Max, _continuations);
+            userKey, record, last?.Seen ?? _timeProvider.GetTimestamp(), replaced?.Lowest ?? Timestamp.Max, _continuations)
+        { Bytes = engineKey.Length + value.Length };
         if (replaced is not null)
             _replaced.Add((replaced, added));
         byte[] lowest = last?.Lowest == added.Lowest ? _last!.Value.Lowest : LockCursor.EncodeLowest(added.Lowest);
@@ -271,6 +275,9 @@ internal sealed class HeldLock(byte[] key, LockRecord record, long seen, Timesta
     private ulong _resolvedAt;
 
     public byte[] Key => key;
+
+    /// <summary>The size of the lock in the engine, with its value.</summary>
+    public int Bytes { get; init; }
 
     /// <summary>
     /// Reads at or above this timestamp must check the engine's lock. It is the minimum commit timestamp of this lock or its predecessor.
