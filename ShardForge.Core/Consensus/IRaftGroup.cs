@@ -122,6 +122,9 @@ internal interface IRaftStateMachine
     /// <summary>The last index that the recovered state includes. The group reads it once, at start.</summary>
     LogIndex RecoveredIndex { get; }
 
+    /// <summary>Whether nobody reads this replica's latest state, so that a follower may apply its entries a tick later.</summary>
+    bool MayLag => false;
+
     /// <summary>
     /// Applies committed entries, including no-ops and configurations, in log order, without gaps, and once for each run of the node.
     /// <see cref="IRaftGroup.AppliedIndex"/> advances when the task completes. An exception stops the group

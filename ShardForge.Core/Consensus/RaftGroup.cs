@@ -272,8 +272,11 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
             Receiver.OnCommittedElsewhere(index, term);
     }
 
-    public ValueTask WaitUntilAppliedAsync(LogIndex index, CancellationToken cancellationToken) =>
-        Log.Waiters.WaitAsync(index, term: null, cancellationToken);
+    public ValueTask WaitUntilAppliedAsync(LogIndex index, CancellationToken cancellationToken)
+    {
+        Applying.Wake();
+        return Log.Waiters.WaitAsync(index, term: null, cancellationToken);
+    }
 
     public async ValueTask DisposeAsync()
     {
@@ -424,7 +427,7 @@ internal sealed class RaftGroup : IRaftGroup, IDotNextLogOwner
 
     private void OnCommitted()
     {
-        Applying.Wake();
+        Applying.OnCommitted();
         Heartbeats.OnCommitted();
         if (Leader.Current is not null)
             Admission.End();

@@ -73,7 +73,11 @@ internal sealed partial class RaftNode
         bool isLogGrowing = logEnd != _logEndAtBeat;
         _logEndAtBeat = logEnd;
         foreach ((_, RaftGroup group) in _groups)
+        {
             group.Heartbeats.Beat(isLogGrowing);
+            group.Applying.Tick();
+        }
+
         Link.OnBeat();
         WatchLeaders(ParkingsMax);
     }

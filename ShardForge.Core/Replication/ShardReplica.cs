@@ -179,6 +179,9 @@ internal sealed class ShardReplica : IShardReplica, IRaftStateMachine, IAsyncDis
 
     public LogIndex RecoveredIndex => _core.Applied.Index;
 
+    /// <inheritdoc/>
+    public bool MayLag => !_changes.IsActive && !_core.Applied.HasReaders;
+
     /// <summary>The highest log index whose entry is in the engine.</summary>
     public LogIndex AppliedIndex => _core.Applied.Index;
 

@@ -29,6 +29,9 @@ internal sealed record Benchmark
 
     public required int Nodes { get; init; }
 
+    /// <summary>The nodes that the cluster has had under load before it shrinks to <see cref="Nodes"/>, or 0 for a new one.</summary>
+    public int ShrunkFrom { get; init; }
+
     /// <summary>The shards of the new cluster, or null for the default.</summary>
     public int? Shards { get; init; }
 

@@ -50,6 +50,7 @@ internal static class ScalingCommand
     };
 
     private static readonly Option<int?> s_shards = new("--shards") { Description = "The shards of the new cluster." };
+    private static readonly Option<int> s_from = new("--from") { Description = "The nodes that the cluster has before it shrinks." };
     private static readonly Option<string> s_create = new("--create") { Description = "Another statement that creates the database shop." };
     private static readonly Option<string> s_alter = new("--alter") { Description = "Statements to run once the tables are filled." };
     private static readonly Option<int> s_profile = new("--profile") { Description = "Lists so many types with the most instructions." };
@@ -59,7 +60,8 @@ internal static class ScalingCommand
 
     public static Option[] Options =>
     [
-        s_ways, s_nodes, s_clients, s_orders, s_settle, s_settleMax, s_databases, s_shards, s_create, s_alter, s_profile, s_prices, s_floor,
+        s_ways, s_nodes, s_clients, s_orders, s_settle, s_settleMax, s_databases, s_shards, s_from, s_create, s_alter, s_profile, s_prices,
+        s_floor,
     ];
 
     public static int Run(ParseResult given, int[] seeds, bool keepsTrace)
@@ -110,6 +112,7 @@ internal static class ScalingCommand
         Clients = given.GetValue(s_clients),
         Orders = given.GetValue(s_orders),
         Shards = given.GetValue(s_shards),
+        ShrunkFrom = given.GetValue(s_from),
         Settle = given.GetValue(s_settle),
         SettleMax = given.GetValue(s_settleMax),
         Databases = given.GetValue(s_databases),

@@ -33,6 +33,8 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 
     private int Scale => _benchmark.Nodes * _benchmark.CallsOfNode / _benchmark.Clients;
 
+    private int FirstNodes => Math.Max(_benchmark.Nodes, _benchmark.ShrunkFrom);
+
     private ClusterState State => _nodes[0].Db.Node.ClusterState;
 
     public static void Execute(RunOptions options, Benchmark benchmark, Dice dice)
@@ -63,13 +65,15 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
 
     private async Task DirectAsync()
     {
-        _nodes = await Task.WhenAll(Enumerable.Range(0, _benchmark.Nodes).Select(OpenAsync));
+        _nodes = await Task.WhenAll(Enumerable.Range(0, FirstNodes).Select(OpenAsync));
         Report.Phase("start");
         await SettleAsync(QuietSeconds, static _ => { });
         Report.Phase("first placement");
         await CreateAsync();
         await SettleAsync(_benchmark.Settle, PretendLoad);
         Report.Phase("placement under load");
+        if (_nodes.Length > _benchmark.Nodes)
+            await ShrinkAsync();
         Usage[] before = Read();
         await Task.Delay(TimeSpan.FromSeconds(IdleSeconds));
         Usage[] idle = ReadSince(before);
@@ -84,6 +88,20 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
         }
 
         Scheduler.End();
+    }
+
+    private async Task ShrinkAsync()
+    {
+        while (_nodes is [Member first, .., Member last] && _nodes.Length > _benchmark.Nodes)
+        {
+            await RunAsync(first, _ => first.Db.RemoveNodeAsync(last.Process.Name));
+            await RunAsync(last, _ => last.Db.DisposeAsync().AsTask());
+            _nodes = _nodes[..^1];
+        }
+
+        await SettleAsync(_benchmark.Settle, PretendLoad);
+        _homes = await CallAsync(_nodes[0].Process, () => Shop.FindHomesAsync(_nodes[0].Db));
+        Report.Phase("shrinking");
     }
 
     private async Task CreateAsync()
@@ -129,7 +147,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
         ShardForgeConfig config = new()
         {
             NodeId = process.Name,
-            StorageNodes = string.Join(',', Enumerable.Range(0, _benchmark.Nodes)
+            StorageNodes = string.Join(',', Enumerable.Range(0, FirstNodes)
                 .Select(static each => $"n{each + 1}={SimulatedNetwork.AddressOf(new(each), World.PeerPort)}")),
             DataDirectory = SimulatedDisk.DataDirectory,
             ClusterSecret = "the secret of the simulation",

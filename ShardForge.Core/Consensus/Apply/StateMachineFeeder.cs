@@ -11,13 +11,19 @@ namespace ShardForge.Consensus.Apply;
 /// </summary>
 /// <remarks>
 /// Because there is a single loop, the state machine gets one call at a time. <see cref="Wake"/> is cheap while the loop is busy.
+/// <para>Applying one small entry costs nearly as much as applying ten. So a follower that nobody reads applies a stream of small entries
+/// once in each tick of the node. It still applies the first entry after a quiet tick at once.</para>
 /// </remarks>
 internal sealed class StateMachineFeeder(RaftGroup group, LogIndex recovered)
 {
+    private const int PostponedBytesMax = 32 * 1024;
+
     private readonly IReplicaLog _log = group.Log.Stored;
     private readonly WorkSignal _signal = new();
     private RaftSnapshot? _recorded;        // recorded in the log, but not yet installed in the state machine
     private long _applied = recovered.Value;
+    private long _pipelinedBytes;           // received since the loop was last woken for a commit
+    private volatile bool _isStreaming, _isPostponed;
 
     public LogIndex Applied => new(Volatile.Read(ref _applied));
 
@@ -26,13 +32,45 @@ internal sealed class StateMachineFeeder(RaftGroup group, LogIndex recovered)
 
     public void Start() => Ended = RunAsync();
 
-    /// <summary>Signals new work: the commit index advanced, a snapshot was requested, or the replica is stopping.</summary>
+    /// <summary>Counts the entries that a leader has pipelined to this follower.</summary>
+    public void OnPipelined(int bytes) => Interlocked.Add(ref _pipelinedBytes, bytes);
+
+    /// <summary>Has the entries up to the new commit index applied, now or with the next tick.</summary>
+    public void OnCommitted()
+    {
+        if (_isStreaming && Volatile.Read(ref _pipelinedBytes) is > 0 and < PostponedBytesMax && group.Leader.Current is null
+            && group.StateMachine.MayLag)
+        {
+            _isPostponed = true;
+            return;
+        }
+
+        _isStreaming = true;
+        WakeForCommit();
+    }
+
+    /// <summary>Called with each tick of the node.</summary>
+    public void Tick()
+    {
+        if (!(_isStreaming = _isPostponed))
+            return;
+        _isPostponed = false;
+        WakeForCommit();
+    }
+
+    /// <summary>Signals new work: somebody waits for an entry, a snapshot was requested, or the replica is stopping.</summary>
     public void Wake() => _signal.Set(group.Node.Shipping.Loop);
 
     /// <summary>Has the state machine install a snapshot to which the log was just reset.</summary>
     public void Open(RaftSnapshot snapshot)
     {
         Volatile.Write(ref _recorded, snapshot);
+        Wake();
+    }
+
+    private void WakeForCommit()
+    {
+        Volatile.Write(ref _pipelinedBytes, 0);
         Wake();
     }
 

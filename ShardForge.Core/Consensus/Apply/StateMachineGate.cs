@@ -17,6 +17,8 @@ internal sealed class StateMachineGate(IRaftStateMachine inner) : IRaftStateMach
 
     public LogIndex RecoveredIndex => inner.RecoveredIndex;
 
+    public bool MayLag => inner.MayLag;
+
     /// <summary>Releases the delayed calls, once the state machine has its reference to the group.</summary>
     public void Open()
     {

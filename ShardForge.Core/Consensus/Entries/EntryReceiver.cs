@@ -119,6 +119,7 @@ internal sealed class EntryReceiver(RaftGroup group)
 
         group.Retention.SetHeldByAll(head);
         group.Backlog.OnReceived(bytes);
+        group.Applying.OnPipelined(bytes);
         OnLeaderCommit(head, entries.Length);
         RefreshElectionTimer(header);
     }

@@ -1,3 +1,4 @@
+using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Upkeep;
@@ -15,7 +16,9 @@ internal sealed class AppliedState
 {
     private sealed record ClosePromise(LogIndex Index, Timestamp Closed);
 
-    private long _index;
+    private static readonly TimeSpan s_readersStay = TimeSpan.FromSeconds(1);
+
+    private long _index, _promisedAt;
     private ulong _historyLimit, _closed, _promised;
     private StrongBox<HeldHistory> _held = new();
     private ClosePromise? _promise;         // a promise whose index is not applied yet; guarded by the gate
@@ -42,6 +45,9 @@ internal sealed class AppliedState
 
     /// <summary>The closed timestamp (R13): no entry that is still unapplied here contains a new write at or below it.</summary>
     public Timestamp Closed => new(Math.Max(Volatile.Read(ref _closed), Volatile.Read(ref _promised)));
+
+    /// <summary>Whether a promise has been noted lately, which only readers on this follower ask for.</summary>
+    public bool HasReaders => Volatile.Read(ref _promisedAt) is not 0 and long at && Stopwatch.GetElapsedTime(at) < s_readersStay;
 
     /// <summary>Whether a read at a timestamp is final here. Zero stands for no timestamp, and is never closed.</summary>
     public bool HasClosed(Timestamp readAt) => !readAt.IsZero && readAt <= Closed;
@@ -94,6 +100,7 @@ internal sealed class AppliedState
     /// <summary>Records a leader's promise that no entry after a log index will write at or below a timestamp.</summary>
     public void NotePromiseLocked(LogIndex index, Timestamp closed)
     {
+        Volatile.Write(ref _promisedAt, Stopwatch.GetTimestamp());
         TakePromiseLocked();
         if (index <= Index)
             Interlocked.Exchange(ref _promised, Math.Max(_promised, closed.Value));
