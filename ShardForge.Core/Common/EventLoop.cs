@@ -418,7 +418,7 @@ internal sealed partial class EventLoop
         private bool ReviewLoad()
         {
             TimeSpan passed = Stopwatch.GetElapsedTime(_windowAt);
-            if (passed < LoopLoad.Window)
+            if (!LoopLoad.HasEnded(passed, _busy))
                 return false;
             (TimeSpan cpu, long blocks) = Epoll.ReadThreadUsage();
             LoopLoad load = new(passed, _busy, cpu - _cpu, blocks - _blocks, _messages, _rounds);

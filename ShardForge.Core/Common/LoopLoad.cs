@@ -15,10 +15,12 @@ internal readonly record struct LoopLoad(TimeSpan Passed, TimeSpan Busy, TimeSpa
     /// <summary>Two loops become one if their shares together stay below this.</summary>
     public const double MergedShareMax = 0.5;
 
-    private const double FullShare = 0.8;
+    private const double FullShare = 0.8, IdleShare = 0.05;
 
     /// <summary>The time over which the load is measured.</summary>
     public static readonly TimeSpan Window = TimeSpan.FromMilliseconds(20);
+
+    private static readonly TimeSpan s_idleWindow = TimeSpan.FromMilliseconds(500);
 
     // On two CPUs, the second one gains less than the hand-offs cost, unless a message takes this long.
     private static readonly TimeSpan s_longMessage = TimeSpan.FromMicroseconds(150);
@@ -27,6 +29,9 @@ internal readonly record struct LoopLoad(TimeSpan Passed, TimeSpan Busy, TimeSpa
     public double Share => Busy / Passed;
 
     private bool HasQueue => 2 * Messages > 3 * Rounds;
+
+    /// <summary>Whether a window is over. That of an idle loop is longer, because each measurement costs a system call.</summary>
+    public static bool HasEnded(TimeSpan passed, TimeSpan busy) => passed >= (busy < passed * IdleShare ? s_idleWindow : Window);
 
     /// <summary>Whether another loop should take some of the clients' connections.</summary>
     /// <remarks>Waiting for a CPU counts as work, because one thread gets only one thread's share of a busy machine.</remarks>
