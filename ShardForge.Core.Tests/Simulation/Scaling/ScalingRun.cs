@@ -160,7 +160,7 @@ internal sealed class ScalingRun(Benchmark benchmark, Dice dice)
             EncryptsLinks = false,
             HostName = process.Name,
             LogSegmentBytes = 2 << 20,
-            DiskReserveBytes = 128 << 10,
+            DiskReserveBytes = 0,       // a real one would take too much memory, and a small one would be resized all the time
             ProcessMemoryBytes = 4L << 30,
         };
         config = _benchmark.Shards is { } shards ? config with { ShardCount = shards } : config;
