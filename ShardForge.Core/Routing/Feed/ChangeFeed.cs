@@ -57,7 +57,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
             int heldRounds = 0;
             while (true)
             {
-                _news = NewSignal();
+                Interlocked.Exchange(ref _news, NewSignal());
                 _settings.Demand?.WakeWith(_news);
                 Timestamp upTo;
                 using (Deadline deadline = _settings.StartDeadline(cancellationToken))
@@ -291,7 +291,7 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
             foreach (FeedCursor cursor in _cursors)
             {
                 if (cursor.Waiting.IsCompleted)
-                    cursor.Waiting = WaitForNewsAsync(cursor, ending);
+                    StartPoll(cursor, ending);
                 if (cursor.Following.IsCompleted
                         && (cursor.FollowedAt is not { } told || _settings.TimeProvider.GetElapsedTime(told) > s_followPause))
                     cursor.Following = FollowAsync(cursor, ending);
@@ -308,6 +308,14 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
         {
             throw new OperationCanceledException("The watch was cancelled.", error, cancellationToken);
         }
+    }
+
+    // The signal must follow the poll's completion. Otherwise the round that it starts could take the poll for running, start no other,
+    // and sleep until the next progress mark.
+    private void StartPoll(FeedCursor cursor, CancellationToken ending)
+    {
+        cursor.Waiting = WaitForNewsAsync(cursor, ending);
+        cursor.Waiting.ConfigureAwait(false).GetAwaiter().UnsafeOnCompleted(() => Volatile.Read(ref _news).TrySetResult());
     }
 
     // Long-polls a shard until it has new changes or the feed ends. An error also ends the wait; the next round meets it again and reports
@@ -340,8 +348,6 @@ internal sealed class ChangeFeed(Router router, ChangeFeedSettings settings, par
         {
             await Task.Delay(s_retryPause, _settings.TimeProvider, ending).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
-
-        _news.TrySetResult();
     }
 
     // Asks all replicas to buffer changes too, so that the next leader can serve the feed without scanning its engine.
