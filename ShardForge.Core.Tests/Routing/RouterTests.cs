@@ -1,5 +1,6 @@
 using Microsoft.Extensions.Time.Testing;
 using ShardForge.Common;
+using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 
@@ -19,6 +20,32 @@ public sealed class RouterTests
         await cluster.PutAsync();
 
         Assert.That(cluster.Asked, Is.EqualTo(new[] { "n2", "n3", "n3" }));
+    }
+
+    [Test]
+    public async Task R270_A_validation_that_holds_system_rows_gives_up_on_a_lock_that_stays()
+    {
+        FakeCluster cluster = new();
+        LockRecord met = new()
+        {
+            Transaction = new OperationId(2, 1),
+            Start = new Timestamp(7),
+            MinimumCommit = default,
+            Primary = s_key,
+        };
+        cluster.OnSend = (_, _) => new ShardResponse { Status = ShardStatus.Locked, Lock = met, LockedKey = s_key };
+
+        TransactionConflictException? conflict = await Assert.ThrowsAsync<TransactionConflictException>(() => cluster.ValidateAsync(new()
+        {
+            Transaction = new OperationId(1, 1),
+            Start = new Timestamp(5),
+            Age = new Timestamp(5),
+            Commit = new Timestamp(9),
+            ReadKeys = [s_key],
+            HoldsSystemRows = true,
+        }));
+
+        Assert.That(conflict!.Message, Does.Contain("locked by a commit that is not decided"));
     }
 
     [Test]
@@ -264,6 +291,12 @@ public sealed class RouterTests
             using Deadline deadline = new(Limit, Time, Token);
             return await Router().ReadAsync(
                 new GetRequest { Key = s_key }, static (get, map) => map.Find(get.Key.Span), deadline);
+        }
+
+        public async Task<ShardResponse> ValidateAsync(ValidateRequest request)
+        {
+            using Deadline deadline = new(Limit, Time, Token);
+            return await Router().ReadAsync(request, static (_, map) => map.Find(s_key), deadline);
         }
 
         public Task PostAsync() => Router().PostAsync(new PingRequest(), s_key, CancellationToken.None);
