@@ -1,5 +1,6 @@
 using ShardForge.Common;
 using ShardForge.Replication.Protocol;
+using ShardForge.Replication.Staging;
 using ShardForge.Routing;
 using ShardForge.Transactions.Commits;
 using ShardForge.Transactions.History;
@@ -698,7 +699,7 @@ internal sealed class ClientTransaction
             IsPatient = _options.IsPatient,
             ShardLost = _watch?.Lost ?? default,
             RollbackWaitsMax = RollbackWaitsMax,
-            MayUseReserve = Conditions.MayUseReserve || _options.MayUseReserve,
+            MayUseReserve = Conditions.MayUseReserve || _options.MayUseReserve || PutsOnlyOutcome(writes),
             Writes = writes,
             LockedAt = lockedAt,
             KeepsRowLocks = !Conditions.ReleasesEarly && _rows is { IsEmpty: false },
@@ -709,6 +710,10 @@ internal sealed class ClientTransaction
             ReadRanges = _reads.Ranges.Count == 0 ? [] : [.. _reads.Ranges],     // a copy: a scan that ends later narrows its range
         };
     }
+
+    // Staged rows are on the disk already. The few bytes that commit them must not keep a large delete from a full disk (R34).
+    private bool PutsOnlyOutcome(KeyWrite[] writes) => _staging is { HasSent: true }
+        && Array.TrueForAll(writes, static write => write.Value is null || StagingRequests.OutcomeKeys.Contains(write.Key.Span));
 
     // A shard without a copy could choose a timestamp above a later change of the fence, and the commit would take that timestamp (R47).
     private static bool HasCopyBesideEach(ShardFence fence, KeyWrite[] writes, ShardMap map)

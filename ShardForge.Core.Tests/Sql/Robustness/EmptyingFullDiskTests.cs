@@ -52,6 +52,25 @@ public sealed class EmptyingFullDiskTests
         await UntilStoredAsync(cluster, bytesMax: 2 * MiB);
     }
 
+    [TestCase(1, "select 1")]
+    [TestCase(3, "select 1")]
+    [TestCase(1, "create publication p for table big")]
+    [TestCase(1, "alter database postgres colocation false")]
+    public async Task A_delete_that_is_staged_frees_a_full_disk(int nodes, string before)
+    {
+        await using ShardForgeTestCluster cluster = await StartAsync(s_options with { Nodes = nodes, ShardCount = 2 });
+        await cluster[0].RunAsync(before);
+        await cluster[0].RunAsync(Load("big"));
+        await cluster[0].UntilPublishedAsync();
+        await cluster[0].Admin.CompactAsync();
+        cluster[0].Staging().BufferBytes = 0;
+        await UntilWritesAreRefusedAsync(cluster);
+
+        await RunOnFullDiskAsync(cluster, "delete from big");
+
+        Assert.That(await cluster[0].RunAsync("select count(*) from big"), Is.EqualTo("0"));
+    }
+
     [Test]
     public async Task A_delete_frees_a_disk_that_fills_at_once_while_the_memtable_exceeds_the_reserve()
     {
