@@ -296,6 +296,7 @@ internal sealed class NodeRuntime
         _replicas.IsLeadershipMoving = Monitor.Evacuation.IsImminent;
         _core.Disks.Shards = () => _replicas.Shards;
         _core.Disks.BecameFull += _release.WantAll;
+        _core.Disks.BecameShort += _release.WantAll;
         _core.Disks.BecameFull += Monitor.Evacuation.Wake;
         StartRepair();
 

@@ -31,6 +31,21 @@ public sealed class DiskReserveTests
     }
 
     [Test]
+    public async Task The_extra_part_that_a_killed_node_has_left_is_given_back_on_a_tight_disk()
+    {
+        FaultyFileSystem files = new();
+        files.CreateDirectory("/data");
+        DurableFile.Write(files, ReservePath, new byte[3 * Bytes]);
+        files.CapacityBytes -= files.GetFreeBytes("/data") - (Margin / 2);
+        using TestLog lines = new();
+        await using DiskReserve reserve = new(files, "/data", Bytes, "n1", lines.CreateLogger("disk"));
+
+        reserve.Start();
+
+        await TestData.UntilAsync(() => files.GetFreeBytes("/data") > 2 * Bytes && reserve.HasRoom, "the reserve has its usual size");
+    }
+
+    [Test]
     [Category("Slow")]
     public async Task Writes_are_admitted_again_only_with_the_whole_reserve_and_twice_the_margin([Values] bool isCopyOnWrite)
     {

@@ -67,6 +67,9 @@ internal sealed class DiskReserve : IAsyncDisposable
     /// <summary>Raised on the reserve's thread when the disk becomes full, so that other components can free space.</summary>
     public event Action? BecameFull;
 
+    /// <summary>Raised on the reserve's thread when <see cref="IsShort"/> becomes true.</summary>
+    public event Action? BecameShort;
+
     /// <summary>Tells, on the reserve's thread, how much space the replicas on this disk need until their log can be freed.</summary>
     public Func<long> UnflushedBytes { get; set; } = static () => 0;
 
@@ -106,9 +109,9 @@ internal sealed class DiskReserve : IAsyncDisposable
         // Otherwise each restart on a full disk would let puts take some of the released reserve.
         try
         {
-            long free = Measure().FreeBytes;
-            if (_hasRoom && free < _bytes + _marginBytes && StoredBytes() is var held && free + held < _bytes + _marginBytes)
-                (_hasRoom, _heldBytes) = (false, held);
+            _heldBytes = StoredBytes();
+            if (Measure().FreeBytes < _bytes + _marginBytes - _heldBytes)
+                _hasRoom = false;
         }
         catch (IOException)
         {
@@ -238,10 +241,12 @@ internal sealed class DiskReserve : IAsyncDisposable
         else if (!isRoomy || _space?.FreeBytes < _heldBytes || Stopwatch.GetElapsedTime(_neededAt) > s_shrinkDelay)
             ShrinkTo(wanted);
 
-        // The extra part leaves as much free as it takes, so that the flushes fit without it. What it does not cover counts as used.
+        // The extra part leaves twice its size free, for the flushes and the log. What it does not cover counts as used.
         long free = Math.Min(Measure().FreeBytes, long.MaxValue / 2);
-        long fitting = _bytes + (isRoomy ? Math.Max(0, free + _heldBytes - (2 * _bytes)) / 2 : 0);
-        _isShort = wanted > fitting;
+        long fitting = _bytes + (isRoomy ? Math.Max(0, free + _heldBytes - (2 * _bytes)) / 3 : 0);
+        (bool wasShort, _isShort) = (_isShort, wanted > fitting);
+        if (_isShort && !wasShort)
+            BecameShort?.Invoke();
         free -= Math.Max(0, wanted - Math.Max(_heldBytes, _bytes));
         if (isRoomy && (free < _marginBytes || !_hasRoom))
         {

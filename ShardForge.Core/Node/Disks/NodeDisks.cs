@@ -21,6 +21,9 @@ internal sealed class NodeDisks(NodeCore core, DiskPlan plan, long reserveBytes)
     /// <summary>Raised on any thread when a disk becomes full.</summary>
     public event Action? BecameFull;
 
+    /// <summary>Raised on any thread when a disk is too tight for what its replicas have in memory.</summary>
+    public event Action? BecameShort;
+
     /// <summary>Returns the open replicas of shards, whose flushes the reserves provide for.</summary>
     public Func<IEnumerable<ShardReplica>> Shards { get; set; } = static () => [];
 
@@ -173,6 +176,7 @@ internal sealed class NodeDisks(NodeCore core, DiskPlan plan, long reserveBytes)
     private void Attach(Disk disk, DiskReserve? reserve)
     {
         reserve?.BecameFull += () => BecameFull?.Invoke();
+        reserve?.BecameShort += () => BecameShort?.Invoke();
         reserve?.UnflushedBytes =
             () => Shards().Where(each => (Find(each.Replica) ?? Home) == disk).Sum(static each => each.UnflushedBytes);
     }
