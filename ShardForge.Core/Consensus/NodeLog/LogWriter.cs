@@ -116,7 +116,8 @@ internal sealed partial class LogWriter
     /// <remarks>A command that is large beside the reserve also needs the space for its flush.</remarks>
     public void RequireSpaceFor(long bytes)
     {
-        if (NeededFor(bytes) + (bytes > _options.DiskReserveBytes / 2 ? bytes : 0) is not (> 0 and long needed) || _options.Reserve()?.SpareBytes is not { } spare || needed <= spare)
+        if (NeededFor(bytes) + (bytes > _options.DiskReserveBytes / 2 ? bytes : 0) is not (> 0 and long needed)
+            || _options.Reserve()?.SpareBytes is not { } spare || needed <= spare)
             return;
         if (_options.HasRoom())
             _options.DiskIsFull?.Invoke();
