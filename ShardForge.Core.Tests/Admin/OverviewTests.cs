@@ -68,6 +68,8 @@ public sealed class OverviewTests
         Dictionary<string, NodeReport> reports = state.Nodes.ToDictionary(static node => node.NodeId, node => new NodeReport
         {
             Version = "0.2.0",
+            Health = new("0.2.0", CannotLead: false, [], []) { BadLinks = [], Work = new(0, false, []) },
+            RoundTrips = [],
             Statistics = new NodeStatistics(),
             Replicas = [.. state.ReplicasOn(node.NodeId).Select(static replica => new ReplicaReport
             {

@@ -116,13 +116,13 @@ internal sealed record NodeReport
 
     public IReadOnlyList<ReplicaReport> Replicas { get; init; } = [];
 
-    /// <summary>The node's health, or null from an older build.</summary>
-    public NodeHealthReport? Health { get; init; }
+    /// <summary>The node's health.</summary>
+    public required NodeHealthReport Health { get; init; }
 
-    /// <summary>The smoothed round-trip times to other nodes in milliseconds, or null from an older build.</summary>
-    public Dictionary<string, double>? RoundTrips { get; init; }
+    /// <summary>The smoothed round-trip times to other nodes in milliseconds.</summary>
+    public required Dictionary<string, double> RoundTrips { get; init; }
 
-    /// <summary>The recommendations about the node's own settings, or null from an older build.</summary>
+    /// <summary>The recommendations about the node's own settings. A node of 0.6 leaves them out.</summary>
     public IReadOnlyList<string>? Recommendations { get; init; }
 
     /// <summary>The names of the node's backup stores. A node of 0.6 leaves them out.</summary>

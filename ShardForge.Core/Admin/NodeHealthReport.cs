@@ -12,14 +12,14 @@ internal sealed record NodeHealthReport(string Version, bool CannotLead, IReadOn
     /// <summary>The URLs of the node's gateways by protocol.</summary>
     public Dictionary<string, string>? Gateways { get; init; }
 
-    /// <summary>The nodes to which this one has no link, or a link on probation. Null before version 0.4.</summary>
-    public IReadOnlyList<string>? BadLinks { get; init; }
+    /// <summary>The nodes to which this one has no link, or a link on probation.</summary>
+    public required IReadOnlyList<string> BadLinks { get; init; }
 
     /// <summary>Whether the node's process is still compiling its code.</summary>
     public bool IsCold { get; init; }
 
-    /// <summary>The load of the node and of the shards that it leads. Null before version 0.4.</summary>
-    public NodeWork? Work { get; init; }
+    /// <summary>The load of the node and of the shards that it leads.</summary>
+    public required NodeWork Work { get; init; }
 
     /// <summary>What the metadata group's leader recommends for the load, or null.</summary>
     public IReadOnlyList<string>? Advice { get; init; }

@@ -83,7 +83,7 @@ internal sealed class OverviewBuilder
             Leaders = _status.Shards.Count(shard => string.Equals(shard.LeaderNodeId, id, StringComparison.Ordinal)),
             Replicas = _status.Shards.SelectMany(static shard => shard.Replicas)
                 .Count(replica => string.Equals(replica.NodeId, id, StringComparison.Ordinal)),
-            RoundTripMilliseconds = _reports[_status.NodeId].RoundTrips is { } trips && trips.TryGetValue(id, out double time) ? time
+            RoundTripMilliseconds = _reports[_status.NodeId].RoundTrips.TryGetValue(id, out double time) ? time
                 : null,
             RoundTrips = report?.RoundTrips ?? new Dictionary<string, double>(),
             Statistics = report?.Statistics,

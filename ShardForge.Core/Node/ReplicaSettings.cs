@@ -30,7 +30,6 @@ internal sealed class ReplicaSettings(NodeCore core, HostingSignal signal)
             Generation = generation,
             StorageEngine = core.Config.StorageEngine,
             Resources = core.Resources,
-            MayPartitionTables = static () => true,
             FileSystem = core.Location.Files,
             PartitionRule = settings.PartitionRule,
             Slots = descriptor.Slots,

@@ -35,9 +35,6 @@ internal sealed record ShardReplicaOptions
     /// <summary>The node's shared storage budgets. If null, the engine creates its own.</summary>
     public StorageResources? Resources { get; init; }
 
-    /// <inheritdoc cref="StorageEngineContext.MayPartitionTables"/>
-    public Func<bool> MayPartitionTables { get; init; } = static () => false;
-
     public IFileSystem FileSystem { get; init; } = PhysicalFileSystem.Instance;
 
     public PartitionRule PartitionRule { get; init; } = PartitionRule.WholeKey;

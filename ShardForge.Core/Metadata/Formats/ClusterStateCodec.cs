@@ -25,8 +25,8 @@ namespace ShardForge.Metadata.Formats;
 /// released | flag of each shard |                                       in format 7
 /// </code>
 /// A field without a size is a varint, and <see cref="MetadataWriter"/> defines the field types. Format 2 added membership changes and
-/// splits, 3 added log ends, 4 added holds, and 5 added changed settings and labels. The writer uses the lowest format from 3 on that can
-/// represent the state, so that older nodes can read it.
+/// splits, 3 added log ends, 4 added holds, and 5 added changed settings and labels. The writer uses format 6, which version 0.6 reads,
+/// unless a shard is released.
 /// </remarks>
 internal static class ClusterStateCodec
 {
@@ -43,10 +43,7 @@ internal static class ClusterStateCodec
     public static void Write(MetadataWriter writer, ClusterState state)
     {
         Invariant.Check(Problem(state) is null);
-        byte format = state.Shards.Any(static shard => shard.IsReleased) ? FormatVersion
-            : state.Nodes.Any(static node => node.Listing != NodeListing.None || node.Stop is not null) ? WithoutReleases
-            : state.ChangedSettings.Revision > 0 || state.Nodes.Any(static node => node.Labels.Length > 0) ? WithoutDeployment
-            : state.HoldsNumber > 0 ? WithoutSettings : WithoutHolds;
+        byte format = state.Shards.Any(static shard => shard.IsReleased) ? FormatVersion : WithoutReleases;
         writer.Byte(format).Guid(state.ClusterId).Text(state.ClusterName)
             .Number(state.Version).Number(state.FeatureLevel);
         ClusterSettings settings = state.Settings;
@@ -78,18 +75,13 @@ internal static class ClusterStateCodec
             }
         }
 
-        if (format == WithoutHolds)
-            return;
         writer.Number(state.HoldsNumber).Number(state.Holds.Count);
         foreach (HistoryHold hold in state.Holds)
             Write(writer, hold);
-        if (format == WithoutSettings)
-            return;
         state.ChangedSettings.Write(writer);
         foreach (NodeInfo node in state.Nodes)
             writer.Text(node.Labels);
-        if (format > WithoutDeployment)
-            WriteDeployment(writer, state);
+        WriteDeployment(writer, state);
         foreach (ShardInfo shard in format > WithoutReleases ? state.Shards : [])
             writer.Flag(shard.IsReleased);
     }

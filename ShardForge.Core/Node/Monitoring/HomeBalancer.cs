@@ -87,7 +87,7 @@ internal sealed class HomeBalancer(NodeCore core, OpenReplicas replicas, NodeMon
 
     private ClusterLoad Collect(ClusterState state, CatalogImage catalog)
     {
-        Dictionary<string, NodeWork> nodes = new(StringComparer.Ordinal) { [core.NodeId] = monitor.GetHealth().Work! };
+        Dictionary<string, NodeWork> nodes = new(StringComparer.Ordinal) { [core.NodeId] = monitor.GetHealth().Work };
         foreach (NodeInfo node in state.NodesExcept(core.NodeId))
         {
             if (monitor.Peers.Of(node.NodeId)?.Work is { } work)

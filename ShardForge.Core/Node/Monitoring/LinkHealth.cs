@@ -42,7 +42,7 @@ internal sealed class LinkHealth(NodeCore core, OpenReplicas replicas, Router ro
 
     /// <summary>Whether a node has sound links to this one, and to all that this one has sound links to.</summary>
     public bool IsAsWellLinked(string nodeId) => core.IsThisNode(nodeId) || (core.Network.IsSound(nodeId)
-        && peers.Of(nodeId)?.BadLinks?.Any(other => core.IsThisNode(other) || core.Network.IsSound(other)) != true);
+        && peers.Of(nodeId)?.BadLinks.Any(other => core.IsThisNode(other) || core.Network.IsSound(other)) != true);
 
     /// <summary>Whether a node has sound links to a majority, and confirms that its link to this one is bad.</summary>
     public bool IsBetterLinked(string nodeId) =>
@@ -109,7 +109,7 @@ internal sealed class LinkHealth(NodeCore core, OpenReplicas replicas, Router ro
         !core.IsReachable(node) && Stopwatch.GetElapsedTime(core.Network.LastHeard(node)) > s_reportLag;
 
     private string? FindRelayTo(string node) =>
-        Others.FirstOrDefault(other => peers.Of(other)?.BadLinks?.Contains(node, StringComparer.Ordinal) == false);
+        Others.FirstOrDefault(other => peers.Of(other)?.BadLinks.Contains(node, StringComparer.Ordinal) == false);
 
     private bool LeavesMajority(IReadOnlyList<string> badLinks) => 2 * badLinks.Count <= Others.Count();
 }

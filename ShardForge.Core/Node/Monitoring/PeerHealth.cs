@@ -98,8 +98,8 @@ internal sealed class PeerHealth(NodeCore core, OpenReplicas replicas, Router ro
             if (AdminPeers.TryRead(answer, AdminJson.Default.NodeReport) is not { } report)
                 continue;
             reports[node] = report;
-            if (report.Health is { } health && state.FindNode(node) is not null)
-                Learn(node, health, round);
+            if (state.FindNode(node) is not null)
+                Learn(node, report.Health, round);
             foreach (ReplicaReport led in report.Replicas.Where(static replica => replica.IsLeader))
                 router.Remember(new ShardId(led.Shard), node);
         }

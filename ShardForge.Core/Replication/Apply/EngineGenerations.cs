@@ -139,7 +139,7 @@ internal sealed class EngineGenerations(ShardReplicaOptions options, EngineHandl
         VersionSuffixBytes = MvccKey.SuffixBytes,
         WriteAheadLog = false,
         Instruments = options.Instruments,
-        MayPartitionTables = options.MayPartitionTables,
+        MayPartitionTables = static () => true,
     };
 
     private static string? DirectoryOf(ShardReplicaOptions options, long generation) =>
