@@ -56,7 +56,7 @@ public sealed class TransactionFeatureTests
         TransactionSavepoint savepoint = transaction.SetSavepoint();
         for (int i = 0; i < 100; i++)
             await transaction.PutAsync(Bytes("a"), new byte[1024]);
-        Assert.That(savepoint.Inner.Writes!.Value.Map.ToArray().Select(static before => Text(before.Value)),
+        Assert.That(savepoint.Inner.Writes!.Map.ToArray().Select(static before => Text(before.Value)),
             Is.EqualTo(new[] { "then" }));
         transaction.RollbackTo(savepoint);
         Assert.That(Text(await transaction.GetAsync(Bytes("a"))), Is.EqualTo("then"));

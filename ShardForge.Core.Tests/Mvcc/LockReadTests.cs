@@ -1,6 +1,7 @@
 using System.Buffers;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
+using ShardForge.Tests.Replication;
 using static ShardForge.Tests.Replication.ReplicaContents;
 
 namespace ShardForge.Tests.Mvcc;
@@ -168,7 +169,7 @@ internal sealed class LockReadTests
     private static StagedWrite Write(ulong sequence, byte[]? value, long life)
     {
         ArrayBufferWriter<byte> sent = new();
-        StagedWrite.Append(sent, sequence, level: 1, value, life);
+        SentWrites.Append(sent, sequence, level: 1, value, life);
         return StagedWrite.Decode(sent.WrittenMemory);
     }
 

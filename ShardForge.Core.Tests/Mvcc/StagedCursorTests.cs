@@ -1,6 +1,7 @@
 using System.Buffers;
 using ShardForge.Mvcc;
 using ShardForge.Storage;
+using ShardForge.Tests.Replication;
 using static ShardForge.Tests.Replication.ReplicaContents;
 using static ShardForge.Tests.Replication.Requests;
 
@@ -83,7 +84,7 @@ internal sealed class StagedCursorTests
     private static ValueTask StageAsync(IStorageEngine engine, StagedTransaction record, string key, ulong sequence)
     {
         ArrayBufferWriter<byte> sent = new();
-        StagedWrite.Append(sent, sequence, level: 0, Bytes("v"), lifeMilliseconds: 0);
+        SentWrites.Append(sent, sequence, level: 0, Bytes("v"), lifeMilliseconds: 0);
         byte[] engineKey = new byte[StagedKey.BytesMax(TableKey(key).Length)];
         int length = StagedKey.Write(engineKey, record.Id, TableKey(key), sequence);
         return engine.PutAsync(engineKey.AsMemory(0, length), StagedWrite.Decode(sent.WrittenMemory).Stored);

@@ -165,7 +165,7 @@ internal sealed class ExpiryTests
             RowTrace.KeyOf(NamespaceKey.Create(KeyNamespace.Tables, Requests.Bytes($"k{number:0000}"), new Slot(0))))];
         WriteRequest traces = Put("a", "1") with
         {
-            Writes = Array.ConvertAll(keys, static key => new KeyWrite(key, Requests.Bytes("1")) { LifeMilliseconds = 5 }),
+            Writes = [.. keys.Select(static key => new KeyWrite(key, Requests.Bytes("1")) { LifeMilliseconds = 5 })],
         };
         _shard.Oracle.AdvanceTo(After((await Execute(traces, ShardStatus.Ok)).Timestamp, 5));
         await Execute(Put("x", "1"), ShardStatus.Ok);

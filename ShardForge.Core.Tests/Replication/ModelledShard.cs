@@ -83,7 +83,7 @@ internal sealed class ModelledShard(ScriptedShard shard, ScriptedChildren childr
             ArrayBufferWriter<byte> sent = new();
             sent.Write<byte>([0]);
             foreach (ModelWrite write in ofKey)
-                StagedWrite.Append(sent, write.Sequence, s_level.Encoded, write.Bytes, write.Life);
+                SentWrites.Append(sent, write.Sequence, s_level.Encoded, write.Bytes, write.Life);
             return new KeyWrite(ofKey.Key, sent.WrittenMemory);
         })],
     };
@@ -201,7 +201,7 @@ internal sealed class ModelledShard(ScriptedShard shard, ScriptedChildren childr
         }
         else
         {
-            KeyWrite[] some = [.. own.Writes.Where(each => Keys.Contains(each.Key)).Take(2).Select(static each => each.ToKeyWrite())];
+            WriteRun some = [.. own.Writes.Where(each => Keys.Contains(each.Key)).Take(2).Select(static each => each.ToKeyWrite())];
             await ExpectAsync(Put("", null) with { Id = own.Id, Step = WriteStep.Resolve, CommitAt = decided, Writes = some });
             own.Writes.RemoveAll(each => !Keys.Contains(each.Key) || some.Any(write => write.Key.Span.SequenceEqual(each.Key)));
             Open.RemoveAll(each => each == own && own.Writes.Count == 0);

@@ -56,7 +56,7 @@ internal sealed class PackedWriteTests
         await node.SplitShardAsync(before.Shards[0].Shard.Value, keys.Max(key => (int)before.PartitionRule.SlotOf(Bytes(key)).Value));
 
         BulkWrites writes = new(node.Node.Transactions);
-        await writes.AddAsync(Packed().Packed!, before.Shards[0], CancellationToken.None);
+        await writes.AddAsync(Packed().Writes, before.Shards[0], CancellationToken.None);
         await writes.FlushAsync(CancellationToken.None);
 
         foreach (string key in keys)
@@ -69,12 +69,5 @@ internal sealed class PackedWriteTests
     private static Task<ShardResponse> RunAsync(ScriptedShard shard, ShardRequest request) =>
         shard.Leader.ExecuteAsync(request, CancellationToken.None).AsTask();
 
-    private static WriteRequest Packed()
-    {
-        byte[] block = [.. "abc".SelectMany(static key => new byte[] { 1, 0, 0, 0, 1, 0, 0, 0, (byte)key, (byte)'p' })];
-        PackedWrites packed = new([block], expectedCount: 3);
-        for (int place = 0; place < block.Length; place += PackedWrites.HeadBytes + 2)
-            packed.Add(place, bytes: 2);
-        return Put("a", "p") with { Packed = packed };
-    }
+    private static WriteRequest Packed() => Batch([("a", "p"), ("b", "p"), ("c", "p")]) with { IsFill = true };
 }

@@ -10,7 +10,7 @@ namespace ShardForge.Tests.Replication;
 internal sealed class RegisteredWriteOrderTests
 {
     [Test]
-    public async Task R09_Latches_and_reads_wait_for_exactly_the_writes_that_a_model_names([Range(1, 3)] int seed)
+    public async Task R09_Latches_and_reads_wait_for_exactly_the_writes_that_a_model_names([Range(1, 6)] int seed)
     {
         const TaskCreationOptions Inline = TaskCreationOptions.None;
         System.Random random = new(seed);
@@ -27,8 +27,13 @@ internal sealed class RegisteredWriteOrderTests
             RegisteredWrite? some = live.Count > 0 ? live[random.Next(live.Count)] : null;
             if (some is null || (live.Count < 7 && random.Next(3) == 0))
             {
-                WriteRequest request = Write("v", random.GetItems(keys, 2).Distinct().ToArray()) with { IsRetry = random.Next(3) == 0 };
-                live.Add(new(request, new AwaitedCommandOutcome(Inline)) { ChargedBytes = 0, Leader = leader });
+                // A run has many keys of its own around those that others write too.
+                bool isRun = seed > 3 && random.Next(3) == 0;
+                byte[][] written = [.. random.GetItems(keys, 2).Distinct()];
+                if (isRun)
+                    written = [.. written.Concat(Enumerable.Range(0, 80).Select(n => OwnKey(step, n))).Order(ByteOrder.Instance)];
+                WriteRequest request = Write("v", written) with { IsRetry = random.Next(3) == 0 || (isRun && random.Next(4) > 0) };
+                live.Add(new(request, new AwaitedCommandOutcome(Inline)) { ChargedBytes = 0, Leader = leader, IsSorted = isRun });
                 Assert.That(leader.RegisterLocked(live[^1]), Is.EqualTo(HasLatches(live[^1])));
             }
             else if (HasLatches(some) && some.CommitTimestamp.IsZero && random.Next(5) > 0)
@@ -36,7 +41,7 @@ internal sealed class RegisteredWriteOrderTests
                 leader.FixLocked(some, new(++now));
                 leader.ShareLatchesLocked(some, released);
                 Assert.That(some.KeyHashes.Select(hash => leader.Recent.Bound(hash).Value), Is.All.EqualTo(now));
-                Assert.That(some.KeyHashes.Select(hash => leader.HighestFixedLocked(hash).Value), Is.All.EqualTo(now));
+                Assert.That(some.LatchedHashes.ToArray().Select(hash => leader.HighestFixedLocked(hash).Value), Is.All.EqualTo(now));
                 Assert.That(leader.Recent.BoundOfIndexes(some).Value, Is.EqualTo(now));
             }
             else if (random.Next(2) == 0)
@@ -60,7 +65,7 @@ internal sealed class RegisteredWriteOrderTests
                 .Aggregate(Timestamp.Max, Timestamp.Earlier);
             bool isWritten = live.Exists(write => write.Writes(key));
             Assert.That((leader.LowestFixedLocked(), leader.RegisteredCount), Is.EqualTo((lowest, live.Count)), $"step {step}");
-            Assert.That(leader.IsRegisteredLocked(KeyComparer.Hash(key)), Is.EqualTo(isWritten));
+            Assert.That(leader.IsRegisteredLocked(key), Is.EqualTo(isWritten));
             Assert.That(leader.MayBeRegistered(KeyComparer.Hash(key)) || !isWritten);
             Assert.That(live.TrueForAll(write => write.BlockedKeyCount == 0 == HasLatches(write)), $"step {step}");
             Assert.That(reads.TrueForAll(read => read.Waiter.Remaining == 0 == !read.Awaited.Any(live.Contains)), $"step {step}");
@@ -68,6 +73,9 @@ internal sealed class RegisteredWriteOrderTests
                 Assert.That(await waiter.Task.WaitAsync(TimeSpan.FromMinutes(2)), Is.True);
             reads.RemoveAll(static read => read.Waiter.Remaining == 0);
         }
+
+        static byte[] OwnKey(int step, int n) => NamespaceKey.Create(
+            KeyNamespace.Tables, [0x81, (byte)(99 + (n / 40 * 3)), 0x81, 1, (byte)n, .. BitConverter.GetBytes(step)], default);
 
         void Expect(ReadWaiter? waiter, IEnumerable<RegisteredWrite> awaited)
         {
@@ -87,19 +95,16 @@ internal sealed class RegisteredWriteOrderTests
         TimeProvider time = TimeProvider.System;
         LeaderState leader =
             new(new(1), new(time, default, 1, Inline), new WaitGraph(time, 1), new(time, 1, Inline), Inline) { HeardLife = 1 };
-        byte[] block = new byte[300];
-        PackedWrites run = new([block], expectedCount: 3);
-        for (int i = 0; i < 3; i++)
-        {
-            PackedWrites.Write(block.AsSpan(100 * i), Row((byte)(2 * (i + 1))), []);
-            run.Add(100 * i, Row(0).Length);
-        }
-
         RegisteredWrite[] writes = Array.ConvertAll(
         [
-            Write("v", Row(1), Row(2)), Write("v", Row(3)), Write("v", Row(0)) with { Step = WriteStep.Publish, Packed = run },
+            Write("v", Row(1), Row(2)), Write("v", Row(3)), Write("v", Row(0), Row(2), Row(4), Row(6)) with { Step = WriteStep.Publish },
             Write("v", Row(5), Row(7)), Write("v", Row(4)), Write("v", Row(6), Row(8)),
-        ], request => new RegisteredWrite(request, new AwaitedCommandOutcome(Inline)) { ChargedBytes = 0, Leader = leader });
+        ], request => new RegisteredWrite(request, new AwaitedCommandOutcome(Inline))
+        {
+            ChargedBytes = 0,
+            Leader = leader,
+            IsSorted = request.Writes.Length > 1,
+        });
         Array.ForEach(writes, write => leader.RegisterLocked(write));
         Assert.That(Blocked(), Is.EqualTo("2 4 5"));
         leader.RemoveLocked(writes[0], new());
@@ -130,7 +135,7 @@ internal sealed class RegisteredWriteOrderTests
     public void Only_a_range_within_one_index_has_the_bucket_of_that_index()
     {
         byte[] rows = [0x81, 100, 0x81, 1], index = [0x81, 100, 0x81, 2], wide = [0x7E, 0xFD, 0x82, 0x80, 0x01];
-        KeyWrite[] writes = Write("v", [[1], .. new[] { rows, index, wide }.Select(Key)]).Writes;
+        WriteRun writes = Write("v", [[1], .. new[] { rows, index, wide }.Select(Key)]).Writes;
         int[] buckets = [.. new[] { rows, index, wide }.Select(static head => IndexBuckets.Of(Of(head, [.. head, 9]))!.Value)];
         Assert.That(IndexBuckets.Of(writes), Is.EqualTo(buckets.Aggregate(0UL, static (mask, bucket) => mask | (1UL << bucket))));
         Assert.That(buckets[0], Is.Not.EqualTo(buckets[1]).And.EqualTo(IndexBuckets.Of(Of(rows, index))));

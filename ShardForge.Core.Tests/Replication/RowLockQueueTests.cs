@@ -217,7 +217,7 @@ internal sealed class RowLockQueueTests
             TryLock(1, row, s_update);
         Task woken = EnqueueAsync(2, row: 1, s_update);
 
-        _table.Yield(Id(1), Write("v", Row(0), Row(1), Row(2)).Writes, static _ => 7);
+        _table.Yield(Id(1), Write("v", Row(0), Row(1), Row(2)).Writes, static _ => false, static _ => 7);
         Assert.That(new[] { LevelOf(1, 1), LevelOf(1, 2), LevelOf(1, 3) }, Is.EqualTo(new[] { s_update, default, s_update }));
         Assert.That((woken.IsCompleted, _table.Count), Is.EqualTo((false, 2)));
         _table.ReleaseImposed(Id(1), static sequence => sequence == 7);

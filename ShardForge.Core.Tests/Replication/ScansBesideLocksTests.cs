@@ -166,7 +166,7 @@ internal sealed class ScansBesideLocksTests
         Timestamp start = shard.Oracle.Take();
         WriteRequest request = Batch([]) with
         {
-            Writes = Array.ConvertAll(keys, static key => new KeyWrite(key, Bytes("locked"))),
+            Writes = [.. keys.Select(static key => new KeyWrite(key, Bytes("locked")))],
             Step = WriteStep.Prewrite,
             Prewrite = new PrewriteSpec { Primary = keys[0], SecondaryKeys = [.. keys.Skip(1)], IsExplicit = false },
             Start = start,

@@ -155,7 +155,7 @@ internal sealed class ShardHandOverTests
         WriteRequest[] late = [Prewrite("late", halves[0]), Prewrite("late", halves[1])];
         foreach (WriteRequest prewrite in late)
             await ExpectAsync(shard, StepOf(prewrite, WriteStep.Mark, 0), ShardStatus.Missing);
-        KeyWrite[] expiring = [.. halves.Select(static key => new ModelWrite(key, "v", Life: 1).ToKeyWrite())];
+        WriteRun expiring = [.. halves.Select(static key => new ModelWrite(key, "v", Life: 1).ToKeyWrite())];
         Timestamp limit = (await ExpectAsync(shard, Put("", "") with { Writes = expiring })).Timestamp;
         await ExpectAsync(shard, Question(TransactionRequestKind.HeldLimit, new(2, 1)) with { Timestamp = limit });
         Assert.That(await shard[1].SplitAsync(ModelledShard.HalfSplit(), default));

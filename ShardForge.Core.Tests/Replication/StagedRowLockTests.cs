@@ -161,7 +161,7 @@ internal sealed class StagedRowLockTests
         ArrayBufferWriter<byte> sent = new();
         sent.Write<byte>([0]);
         foreach (ulong sequence in sequences.DefaultIfEmpty(1UL))
-            StagedWrite.Append(sent, sequence, level.Encoded, Bytes($"{sequence}"), lifeMilliseconds: 0);
+            SentWrites.Append(sent, sequence, level.Encoded, Bytes($"{sequence}"), lifeMilliseconds: 0);
         return new(key, sent.WrittenMemory);
     }
 

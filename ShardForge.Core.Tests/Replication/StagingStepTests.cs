@@ -128,7 +128,7 @@ internal sealed class StagingStepTests
     {
         ArrayBufferWriter<byte> value = new();
         value.Write<byte>([0]);
-        StagedWrite.Append(value, sequence: 1, level: 0, Bytes("v"), lifeMilliseconds: 0);
+        SentWrites.Append(value, sequence: 1, level: 0, Bytes("v"), lifeMilliseconds: 0);
         KeyWrite anchor = StagingRequests.AnchorOf(record, SlotRange.All);
         return new()
         {

@@ -120,7 +120,7 @@ internal sealed class ClientBookkeepingTests
             }
 
             Assert.That(
-                writes.ToArray().Select(static each => Show(each.Key.Span, each.Value!.Value.Span, each.LifeMilliseconds)),
+                writes.ToRun().Select(static each => Show(each.Key.Span, each.Value!.Value.Span, each.LifeMilliseconds)),
                 Is.EquivalentTo(model.Where(static each => !each.IsStaged).Reverse()
                     .DistinctBy(static each => Convert.ToHexString(each.Key))
                     .Select(static each => Show(each.Key, each.Value, each.Life))));

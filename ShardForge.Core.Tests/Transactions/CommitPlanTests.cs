@@ -16,7 +16,7 @@ internal sealed class CommitPlanTests
     public void R15_Every_write_keeps_its_timestamp_and_stays_in_one_part_through_repeated_splits([Range(0, 5)] int seed)
     {
         Random random = new(seed);
-        KeyWrite[] writes = [.. Enumerable.Range(0, 40).Select(n => new KeyWrite(Row(random.Next(200), (byte)n), null))];
+        WriteRun writes = [.. Enumerable.Range(0, 40).Select(n => new KeyWrite(Row(random.Next(200), (byte)n), null))];
         SortedSet<int> firsts = [0, 100];
         CommitSpec spec = new()
         {
@@ -42,9 +42,9 @@ internal sealed class CommitPlanTests
             Assert.That(plan.IsFullyPrewritten());
             Assert.That(plan.KeysAtPrimary()[0], Is.EqualTo(plan.Primary));
             Assert.That(plan.KeysAtPrimary(),
-                Is.EqualTo(writes.Select(static each => each.KeyArray()).Where(key => map.IndexOf(key) == map.IndexOf(plan.Primary))));
+                Is.EqualTo(writes.Select(static each => each.Key.ToArray()).Where(key => map.IndexOf(key) == map.IndexOf(plan.Primary))));
             Assert.That(plan.PrewriteOf(parts[0]).SecondaryKeys.Append(plan.Primary),
-                Is.EquivalentTo(writes.Select(static each => each.KeyArray())));
+                Is.EquivalentTo(writes.Select(static each => each.Key.ToArray())));
         }
 
         static Timestamp MomentOf(KeyWrite write) => new(NamespaceKey.BytesOf(write.Key.Span)[^1] + 1UL);
@@ -102,7 +102,7 @@ internal sealed class CommitPlanTests
         Assert.That(prewrites.Select(static each => (each.Age, each.KnownTimestamp, each.Start, each.LockLease, each.MayUseReserve)),
             Is.All.EqualTo((spec.Age, spec.Known, spec.Start, 5UL, true)));
         Assert.That(prewrites.TrueForAll(static each => each.Prewrite is { IsExplicit: true, KeepsRowLocks: true }));
-        Assert.That(granted.Single(static each => each.Step == WriteStep.Decide).Writes[0].KeyArray(),
+        Assert.That(granted.Single(static each => each.Step == WriteStep.Decide).Writes[0].Key.ToArray(),
             Is.EqualTo(prewrites[0].Prewrite!.Primary));
     }
 
@@ -138,8 +138,8 @@ internal sealed class CommitPlanTests
         TimeSpan life = TimeSpan.FromSeconds(3);
         await world.Client.WriteAsync(new WriteBatch().Delete(keys[3]).Put(keys[2], one, life).Put(keys[1], one).Put(keys[0], one, life)
             .Put(keys[0], one).Put(keys[1], one, life).Delete(keys[2]).Put(keys[3], Array.Empty<byte>()), default);
-        KeyWrite[] sent = world.Sent(WriteStep.Commit).Single().Writes;
-        Assert.That(sent.Select(static each => each.KeyArray()), Is.EqualTo(keys));
+        WriteRun sent = world.Sent(WriteStep.Commit).Single().Writes;
+        Assert.That(sent.Select(static each => each.Key.ToArray()), Is.EqualTo(keys));
         Assert.That(sent.Select(static each => $"{each.Value?.Length}/{each.LifeMilliseconds}"),
             Is.EqualTo(["1/0", "1/3000", "/0", "0/0"]));
     }

@@ -2,6 +2,7 @@ using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Replication.Staging;
+using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Locks;
 using static ShardForge.Tests.Transactions.StubShards;
@@ -141,7 +142,7 @@ internal sealed class RowClaimTests
         WriteRequest sent = world.Sent(WriteStep.Stage).Single();
         Assert.That(sent.Start, Is.EqualTo(new Timestamp(105)));
         Assert.That(sent.LockedAt.Skip(1).Select(static each => each.Value), Is.EqualTo([105, 110, skipsLocks ? 120 : 130]));
-        StagedWrite[] writes = [.. sent.Writes.Skip(1).Select(static each => StagingRequests.LastOf(each))];
+        StagedWrite[] writes = [.. sent.Writes.Skip(1).Select(static each => SentWrites.Of(each)[^1])];
         Assert.That(writes.Select(static each => each.LifeMilliseconds), Is.EqualTo([0, 1_000, 2_000]));
         Assert.That(RowLockLevel.Decode(writes[2].Level), Is.EqualTo(skipsLocks ? new RowLockLevel(RowLockMode.Update, true) : default));
     }
@@ -199,7 +200,7 @@ internal sealed class RowClaimTests
         world.Calls.Clear();
         await transaction.Staging.StageAsync(mayOverlap: true, default);
         List<WriteRequest> sent = world.Sent(WriteStep.Stage);
-        Assert.That(sent.SelectMany(static each => each.Writes.Skip(1)).Select(static each => each.KeyArray()), Is.EquivalentTo(keys));
+        Assert.That(sent.SelectMany(static each => each.Writes.Skip(1)).Select(static each => each.Key.ToArray()), Is.EquivalentTo(keys));
         Assert.That(sent.TrueForAll(static each => StagingRequests.RecordOf(each).MayBegin));
     }
 

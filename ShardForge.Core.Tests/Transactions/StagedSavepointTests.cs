@@ -2,6 +2,7 @@ using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Replication.Staging;
+using ShardForge.Tests.Replication;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Staging;
 using static ShardForge.Tests.Transactions.StubShards;
@@ -75,7 +76,7 @@ internal sealed class StagedSavepointTests
                 if (record.MayBegin == records.ContainsKey(call.Shard) || request.Writes.Skip(1).Any(each => !record.Covers(each.Key.Span)))
                     return Refusal;
                 records[call.Shard] = record;
-                staged.AddRange(request.Writes.Skip(1).SelectMany(static each => WritesOf(each).Select(write => (each.KeyArray(), write))));
+                staged.AddRange(request.Writes.Skip(1).SelectMany(static each => SentWrites.Of(each).Select(write => (each.Key.ToArray(), write))));
                 return null;
             }
 
@@ -112,11 +113,11 @@ internal sealed class StagedSavepointTests
         transaction.PutOwned(keys[0], null);
         transaction.PutOwned(keys[2], [1]);
         await transaction.Staging.StageAsync(mayOverlap: false, default);
-        KeyWrite[] sent = world.Sent(WriteStep.Stage).Single().Writes[1..];
+        WriteRun sent = world.Sent(WriteStep.Stage).Single().Writes[1..];
         Assert.That(
-            sent.Select(static each => string.Join(' ', WritesOf(each).Select(static write => RowLockLevel.Decode(write.Level).Mode))),
+            sent.Select(static each => string.Join(' ', SentWrites.Of(each).Select(static write => RowLockLevel.Decode(write.Level).Mode))),
             Is.EqualTo(["NoKeyUpdate Update", "NoKeyUpdate", "NoKeyUpdate"]));
-        Assert.That(sent.Select(static each => StagingRequests.KeepsLock(each)), Is.EqualTo([false, true, true]));
+        Assert.That(Enumerable.Range(0, 3).Select(i => StagingRequests.KeepsLock(sent.Read(i))), Is.EqualTo([false, true, true]));
         Assert.That(keys.Select(key => transaction.Rows.Find(key).Level.Mode),
             Is.EqualTo([RowLockMode.None, RowLockMode.Update, RowLockMode.NoKeyUpdate]));
     }
@@ -186,10 +187,4 @@ internal sealed class StagedSavepointTests
 
     private static async Task LockAsync(ClientTransaction transaction, byte[] key, RowLockMode mode) =>
         await transaction.Rows.TryLockAsync([new RowLockItem(key, new(mode), RowLockKeep.Always)], draw: null, default);
-
-    private static IEnumerable<StagedWrite> WritesOf(KeyWrite staged)
-    {
-        for (ReadOnlyMemory<byte> rest = StagingRequests.WritesOf(staged); !rest.IsEmpty;)
-            yield return StagedWrite.Take(ref rest);
-    }
 }

@@ -281,7 +281,7 @@ internal sealed class UnknownOutcomeTests
 
     private static async Task CommitAsync(SplitShard world, bool isBatch, TimeSpan limit)
     {
-        KeyWrite[] writes = [new(s_stays, Bytes("mine")), new(s_moves, Bytes("mine"))];
+        WriteRun writes = [new(s_stays, Bytes("mine")), new(s_moves, Bytes("mine"))];
         if (isBatch)
         {
             await BatchCommit.RunAsync(world.Context, writes, limit, CancellationToken.None);

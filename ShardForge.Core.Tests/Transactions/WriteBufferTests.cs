@@ -17,7 +17,7 @@ internal sealed class WriteBufferTests
         {
             for (int i = random.Next(3) == 0 ? random.Next(150) : random.Next(4); i > 0; i--)
             {
-                (byte[] written, byte[]? value) = (NextKey(), random.Next(5) == 0 ? null : new byte[random.Next(1, 9)]);
+                (byte[] written, byte[]? value) = (NextKey(), random.Next(5) == 0 ? null : random.GetItems<byte>([1, 2], random.Next(9)));
                 writes.Put(written, model[written] = value, lifeMilliseconds: 0);
             }
 
@@ -37,6 +37,11 @@ internal sealed class WriteBufferTests
                 Assert.That(writes.Current.ToArray().Select(static each => Show(each.Key, each.Value))
                     .SequenceEqual(model.Select(static each => Show(each.Key, each.Value))), $"seed {seed}, step {step}");
             }
+            else if (choice == 3)
+            {
+                Assert.That(writes.ToRun().Select(static each => Show(each.Key.ToArray(), each.Value?.ToArray()))
+                    .SequenceEqual(model.Select(static each => Show(each.Key, each.Value))), $"seed {seed}, step {step}");
+            }
 
             byte[] key = NextKey();
             KeyRange range = KeyRange.Prefix(key);
@@ -53,6 +58,6 @@ internal sealed class WriteBufferTests
             .. new byte[random.Next(4) * 7], .. random.GetItems<byte>([0, 1, 255], random.Next(5)),
         ];
 
-        static string Show(byte[] key, byte[]? value) => $"{Convert.ToHexString(key)}={value?.Length}";
+        static string Show(byte[] key, byte[]? value) => $"{Convert.ToHexString(key)}={(value is null ? "null" : Convert.ToHexString(value))}";
     }
 }

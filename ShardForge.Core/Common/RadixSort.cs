@@ -1,11 +1,16 @@
+using System.Buffers;
 using System.Numerics;
 using System.Runtime.CompilerServices;
+using System.Runtime.InteropServices;
 
 namespace ShardForge.Common;
 
 /// <summary>An LSD radix sort of 64-bit keys with attached items. Makes one pass for every eleven bits in which the keys differ.</summary>
 internal static class RadixSort
 {
+    /// <summary>The scratch memory for so many keys comes from the pool, which would hold on to larger arrays for long.</summary>
+    public const int PooledCountMax = 64 * 1024;
+
     private const int DigitBits = 11, DigitCount = 1 << DigitBits;
 
     /// <remarks>
@@ -38,8 +43,10 @@ internal static class RadixSort
 
         if (!rises || !falls)
             return;
-        Span<ulong> from = numbers, to = GC.AllocateUninitializedArray<ulong>(numbers.Length);
-        Span<long> fromItems = items, toItems = GC.AllocateUninitializedArray<long>(numbers.Length);
+        bool isPooled = numbers.Length <= PooledCountMax;
+        long[] scratch = isPooled ? ArrayPool<long>.Shared.Rent(2 * items.Length) : GC.AllocateUninitializedArray<long>(2 * items.Length);
+        Span<ulong> from = numbers, to = MemoryMarshal.Cast<long, ulong>(scratch.AsSpan(items.Length, items.Length));
+        Span<long> fromItems = items, toItems = scratch.AsSpan(0, items.Length);
         while (differing != 0)
         {
             int shift = BitOperations.TrailingZeroCount(differing);
@@ -55,20 +62,23 @@ internal static class RadixSort
 
         from.CopyTo(numbers);
         fromItems.CopyTo(items);
+        if (isPooled)
+            ArrayPool<long>.Shared.Return(scratch);
     }
 
     // One stable counting-sort pass.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
     private static void Distribute(ReadOnlySpan<ulong> from, ReadOnlySpan<long> fromItems, Span<ulong> to, Span<long> toItems, int shift)
     {
-        int[] next = new int[DigitCount];
+        Span<int> next = stackalloc int[DigitCount];
+        next.Clear();
         foreach (ulong number in from)
-            next[(number >> shift) % DigitCount]++;
+            next[(int)((number >> shift) % DigitCount)]++;
         for (int digit = 0, start = 0; digit < DigitCount; digit++)
             (next[digit], start) = (start, start + next[digit]);
         for (int i = 0; i < from.Length; i++)
         {
-            int place = next[(from[i] >> shift) % DigitCount]++;
+            int place = next[(int)((from[i] >> shift) % DigitCount)]++;
             (to[place], toItems[place]) = (from[i], fromItems[i]);
         }
     }

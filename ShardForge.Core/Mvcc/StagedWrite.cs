@@ -1,4 +1,3 @@
-using System.Buffers;
 using System.Buffers.Binary;
 
 namespace ShardForge.Mvcc;
@@ -29,16 +28,20 @@ internal readonly record struct StagedWrite(ulong Sequence, ReadOnlyMemory<byte>
 
     private bool HasLife => (Stored.Span[0] & LifeFlag) != 0;
 
-    /// <summary>Appends the sent form of a write. A null value is a delete.</summary>
-    public static void Append(ArrayBufferWriter<byte> target, ulong sequence, byte level, byte[]? value, long lifeMilliseconds)
+    /// <summary>Returns the size of the sent form of a write.</summary>
+    public static int BytesOf(int valueBytes, long lifeMilliseconds) => SentHeadBytes + (lifeMilliseconds == 0 ? 2 : 10) + valueBytes;
+
+    /// <summary>Writes the sent form of a write, and advances past it. The value of a delete is empty.</summary>
+    public static void Write(
+        ref Span<byte> target, ulong sequence, byte level, scoped ReadOnlySpan<byte> value, bool isDelete, long lifeMilliseconds)
     {
-        int headBytes = lifeMilliseconds == 0 ? 2 : 10, storedBytes = headBytes + (value?.Length ?? 0);
-        Span<byte> stored = WriteHead(target.GetSpan(SentHeadBytes + storedBytes), sequence, storedBytes);
-        (stored[0], stored[1]) = ((byte)((value is null ? DeleteFlag : 0) | (lifeMilliseconds == 0 ? 0 : LifeFlag)), level);
+        int storedBytes = BytesOf(value.Length, lifeMilliseconds) - SentHeadBytes;
+        Span<byte> stored = WriteHead(target, sequence, storedBytes);
+        (stored[0], stored[1]) = ((byte)((isDelete ? DeleteFlag : 0) | (lifeMilliseconds == 0 ? 0 : LifeFlag)), level);
         if (lifeMilliseconds != 0)
             BinaryPrimitives.WriteInt64LittleEndian(stored[2..], lifeMilliseconds);
-        value.AsSpan().CopyTo(stored[headBytes..]);
-        target.Advance(SentHeadBytes + storedBytes);
+        value.CopyTo(stored[(storedBytes - value.Length)..]);
+        target = stored[storedBytes..];
     }
 
     /// <summary>Returns the sent form.</summary>
@@ -49,25 +52,43 @@ internal readonly record struct StagedWrite(ulong Sequence, ReadOnlyMemory<byte>
         return sent;
     }
 
-    /// <summary>Reads the sent form of a write, and advances past it.</summary>
+    /// <summary>Returns the stored form in the sent form of a write, and advances past it.</summary>
     /// <exception cref="InvalidDataException">The bytes are not a valid write.</exception>
-    public static StagedWrite Take(ref ReadOnlyMemory<byte> sent)
+    public static ReadOnlySpan<byte> Take(scoped ref ReadOnlySpan<byte> sent, out ulong sequence)
     {
-        int length = sent.Length < SentHeadBytes ? -1 : BinaryPrimitives.ReadInt32LittleEndian(sent.Span[8..]);
+        int length = sent.Length < SentHeadBytes ? -1 : BinaryPrimitives.ReadInt32LittleEndian(sent[8..]);
         if (length < 0 || length > sent.Length - SentHeadBytes)
             throw new InvalidDataException($"A staged write is cut off after {sent.Length} bytes.");
-        StagedWrite write = Of(BinaryPrimitives.ReadUInt64LittleEndian(sent.Span), sent.Slice(SentHeadBytes, length));
+        sequence = BinaryPrimitives.ReadUInt64LittleEndian(sent);
+        ReadOnlySpan<byte> stored = sent.Slice(SentHeadBytes, length);
+        Check(stored);
         sent = sent[(SentHeadBytes + length)..];
-        return write;
+        return stored;
     }
 
     /// <summary>Reads the sent form of a single write.</summary>
-    public static StagedWrite Decode(ReadOnlyMemory<byte> sent) => Take(ref sent);
+    public static StagedWrite Decode(ReadOnlyMemory<byte> sent)
+    {
+        ReadOnlySpan<byte> rest = sent.Span;
+        int length = Take(ref rest, out ulong sequence).Length;
+        return new(sequence, sent.Slice(SentHeadBytes, length));
+    }
 
     /// <exception cref="InvalidDataException">The bytes are not the stored form of a write.</exception>
-    public static StagedWrite Of(ulong sequence, ReadOnlyMemory<byte> stored) =>
-        stored.Span is [<= DeleteFlag, _, ..] or [LifeFlag, _, _, _, _, _, _, _, _, _, ..] ? new(sequence, stored)
-            : throw new InvalidDataException($"A staged write of {stored.Length} bytes has an invalid header.");
+    public static StagedWrite Of(ulong sequence, ReadOnlyMemory<byte> stored)
+    {
+        Check(stored.Span);
+        return new(sequence, stored);
+    }
+
+    /// <summary>Returns the value in the stored form of a write.</summary>
+    public static ReadOnlySpan<byte> ValueOf(ReadOnlySpan<byte> stored) => stored[(stored[0] == LifeFlag ? 10 : 2)..];
+
+    private static void Check(ReadOnlySpan<byte> stored)
+    {
+        if (stored is not ([<= DeleteFlag, _, ..] or [LifeFlag, _, _, _, _, _, _, _, _, _, ..]))
+            throw new InvalidDataException($"A staged write of {stored.Length} bytes has an invalid header.");
+    }
 
     private static Span<byte> WriteHead(Span<byte> target, ulong sequence, int storedBytes)
     {

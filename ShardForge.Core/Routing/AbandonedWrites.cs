@@ -37,13 +37,13 @@ internal sealed class AbandonedWrites(Router router)
         Age = write.KnownTimestamp,
         KnownTimestamp = write.KnownTimestamp,
         IsRetry = true,
-        Writes = [new KeyWrite(write.Writes[0].Key.ToArray(), null)],
+        Writes = [new KeyWrite(write.Writes[0].Key, null)],
     };
 
     /// <summary>Records a write before its caller is told that it has failed.</summary>
     public void Add(WriteRequest write, CancellationToken stopping)
     {
-        Abandoned abandoned = new(MarkerOf(write), Array.ConvertAll(write.Writes, static each => each.KeyArray()), ShardOf(write), stopping);
+        Abandoned abandoned = new(MarkerOf(write), [.. write.Writes.Select(static each => each.Key.ToArray())], ShardOf(write), stopping);
         lock (_gate)
         {
             _byAge.AddLast(abandoned.Place);

@@ -154,7 +154,7 @@ internal sealed class RoutedCall
     // waits for nobody, and waiting for it cannot deadlock (R52).
     private static bool HasReadThrough(WriteRequest prewrite, ShardResponse response) =>
         prewrite.LockedAt.Count > 0
-        && Array.FindIndex(prewrite.Writes, write => write.Key.Span.SequenceEqual(response.LockedKey)) is >= 0 and int at
+        && prewrite.Writes.IndexOf(write => write.Key.SequenceEqual(response.LockedKey)) is >= 0 and int at
         && prewrite.LockedAt[at] >= response.Lock!.MinimumCommit;
 
     /// <summary>

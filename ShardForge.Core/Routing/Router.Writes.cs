@@ -23,7 +23,7 @@ internal sealed partial class Router
 
     /// <summary>Writes an abort marker, unless the write that it is for has happened (R17).</summary>
     public ValueTask<ShardResponse> MarkAsync(WriteRequest marker, Deadline deadline) =>
-        RunAsync(marker, static (request, map) => map.Find(request.Writes[0].Key.Span), deadline, first: null);
+        RunAsync(marker, static (request, map) => map.Find(request.Writes.KeyAt(0)), deadline, first: null);
 
     private async ValueTask<ShardResponse> WriteAfterAbandonedAsync(
         WriteRequest request, Func<WriteRequest, ShardMap, ShardRoute> find, Deadline deadline)
@@ -34,13 +34,13 @@ internal sealed partial class Router
 
     // A statement or an import would have to repeat much work after a refusal. Its last attempt comes early enough to name the cause.
     private static bool WaitsAtFullQueue(ShardRequest request, Deadline deadline) => request is WriteRequest write
-        && (deadline.IsPatient || write.IsStaging || write.CountBytes() > LargeWriteBytes) && deadline.Remaining > s_lastAttemptBefore;
+        && (deadline.IsPatient || write.IsStaging || write.Writes.CountBytes() > LargeWriteBytes) && deadline.Remaining > s_lastAttemptBefore;
 
     // A later write of one of its keys makes a transaction fail with a conflict (R12), so SQL needs no marker. A transaction on user keys
     // does, because a range delete writes nothing for a key that is still absent.
     private void Abandon(WriteRequest write, Deadline deadline)
     {
-        bool isOfUserKeys = write is { Packed: null, Step: WriteStep.Commit or WriteStep.Prewrite, Writes: [var first, ..] }
+        bool isOfUserKeys = write is { IsFill: false, Step: WriteStep.Commit or WriteStep.Prewrite, Writes: [var first, ..] }
             && !NamespaceKey.IsReserved(first.Key.Span);
         if ((isOfUserKeys || ResumedWrite.IsBlind(write)) && Locks is not null)
             Abandoned.Add(write, deadline.Owner);

@@ -74,5 +74,5 @@ internal static class RouterErrors
         };
 
     private static string FirstKey(WriteRequest request) =>
-        request.Writes.Length == 0 ? "(none)" : ByteOrder.Show(request.Writes[0].Key.Span);
+        request.Writes.Length == 0 ? "(none)" : ByteOrder.Show(request.Writes.KeyAt(0));
 }

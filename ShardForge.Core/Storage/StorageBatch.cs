@@ -161,6 +161,7 @@ internal ref struct StorageBatchReader(ReadOnlySpan<byte> encoded)
     /// <summary>The value, or the exclusive end of a range delete.</summary>
     public ReadOnlySpan<byte> Value { get; private set; }
 
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
     public bool MoveNext()
     {
         if (_rest.IsEmpty)

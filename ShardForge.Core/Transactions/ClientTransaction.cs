@@ -404,7 +404,7 @@ internal sealed class ClientTransaction
         _writes.Put(key.ToArray(), value?.ToArray(), lifeMilliseconds);
     }
 
-    /// <summary>Like <see cref="Put"/>, but waits while the node's memory for transactions is short. A failure undoes the write.</summary>
+    /// <summary>Buffers a copy of a write, and waits while the node's memory for transactions is short. A failure undoes the write.</summary>
     /// <remarks>The write is buffered before the wait, so a caller that starts several and awaits them later keeps their order.</remarks>
     public ValueTask PutAsync(
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte>? value, long lifeMilliseconds, CancellationToken cancellationToken)
@@ -440,7 +440,7 @@ internal sealed class ClientTransaction
         }
     }
 
-    /// <summary>Buffers a write without copying it. The caller must not change the arrays afterwards.</summary>
+    /// <summary>Buffers a write whose arrays may be kept. The caller must not change the arrays afterwards.</summary>
     public void PutOwned(byte[] key, byte[]? value, long lifeMilliseconds = 0)
     {
         CheckWritable();
@@ -448,6 +448,16 @@ internal sealed class ClientTransaction
         _context.CheckValue(value);
         ReserveMemory(TransactionMemory.OfWrites(1, key.Length + (value?.Length ?? 0)));
         _writes.Put(key, value, lifeMilliseconds);
+    }
+
+    /// <summary>Buffers a copy of a write.</summary>
+    public void Put(in PackedWrite write)
+    {
+        CheckWritable();
+        _context.Limits.CheckKey(write.Key);
+        _context.Limits.CheckValue(write.Value.Length);
+        ReserveMemory(TransactionMemory.OfWrites(1, write.Bytes));
+        _writes.Put(write);
     }
 
     /// <summary>Lifts the size limit for rows, unless the user has chosen one. Call this before the first write.</summary>
@@ -571,7 +581,7 @@ internal sealed class ClientTransaction
         // A cancelled SQL statement must not have written anything, so a commit that has started ignores cancellation.
         if (_options.IsPatient)
             cancellationToken = CancellationToken.None;
-        KeyWrite[] committed = [];
+        WriteRun committed = [];
         ShardCommit? commit = null;
         AdmissionTicket? ticket = null;
         Func<CancellationToken, Task<bool>>? resolve = null;
@@ -635,11 +645,6 @@ internal sealed class ClientTransaction
             }
 
             _memory.Release(_context);
-
-            // A large array is allocated in the oldest generation. Even when unreachable, it would keep all keys and values alive through
-            // young collections.
-            if (commit is { HasLetGoOfWrites: true })
-                Array.Clear(committed);
         }
     }
 
@@ -662,7 +667,7 @@ internal sealed class ClientTransaction
     private async ValueTask<CommitSpec?> PrepareAsync(CancellationToken cancellationToken)
     {
         // Keys that were locked but not written must not have changed, so they are validated like serializable reads.
-        KeyWrite[] writes = _writes.ToArray();
+        WriteRun writes = _writes.ToRun();
         Timestamp[] lockedAt = _locks.MomentsOf(writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? unwritten);
         foreach (IGrouping<Timestamp, ReadOnlyMemory<byte>> keys in unwritten?.AsEnumerable() ?? [])
         {
@@ -686,7 +691,7 @@ internal sealed class ClientTransaction
         if (fence is not null && _context.Router.Maps.Current is { } map
             && (readKeys.Count + _reads.Ranges.Count > 0 || !HasCopyBesideEach(fence, writes, map)))
         {
-            readKeys.AddRange(fence(map.Find(writes[0].Key.Span).Slots) ?? fence(SlotRange.All)!);
+            readKeys.AddRange(fence(map.Find(writes.KeyAt(0)).Slots) ?? fence(SlotRange.All)!);
             fence = null;
         }
 
@@ -712,17 +717,17 @@ internal sealed class ClientTransaction
     }
 
     // Staged rows are on the disk already. The few bytes that commit them must not keep a large delete from a full disk (R34).
-    private bool PutsOnlyOutcome(KeyWrite[] writes) => _staging is { HasSent: true }
-        && Array.TrueForAll(writes, static write => write.Value is null || StagingRequests.OutcomeKeys.Contains(write.Key.Span));
+    private bool PutsOnlyOutcome(WriteRun writes) => _staging is { HasSent: true }
+        && !writes.Exists(static write => !write.IsDelete && !StagingRequests.OutcomeKeys.Contains(write.Key));
 
     // A shard without a copy could choose a timestamp above a later change of the fence, and the commit would take that timestamp (R47).
-    private static bool HasCopyBesideEach(ShardFence fence, KeyWrite[] writes, ShardMap map)
+    private static bool HasCopyBesideEach(ShardFence fence, WriteRun writes, ShardMap map)
     {
         Span<bool> isChecked = map.Shards.Count <= FenceSlots ? stackalloc bool[FenceSlots] : new bool[map.Shards.Count];
         isChecked.Clear();
-        foreach (KeyWrite write in writes)
+        for (int i = 0; i < writes.Length; i++)
         {
-            int shard = map.IndexOf(write.Key.Span);
+            int shard = map.IndexOf(writes.KeyAt(i));
             if (!isChecked[shard] && fence(map.Shards[shard].Slots) is null)
                 return false;
             isChecked[shard] = true;
@@ -733,13 +738,13 @@ internal sealed class ClientTransaction
 
     // Gives each table key the timestamp from which it is validated (R62). A key without its own, such as an entry of a non-unique index,
     // is derived from a row and uses the transaction's latest timestamp.
-    private Timestamp[] AddRowMoments(KeyWrite[] writes, Timestamp[] moments)
+    private Timestamp[] AddRowMoments(WriteRun writes, Timestamp[] moments)
     {
         moments = moments.Length > 0 ? moments : new Timestamp[writes.Length];
         for (int i = 0; i < writes.Length; i++)
         {
-            if (moments[i].IsZero && NamespaceKey.NamespaceOf(writes[i].Key.Span) == KeyNamespace.Tables)
-                moments[i] = _rows!.Find(writes[i].KeyArray()).Moment is { IsZero: false } own
+            if (moments[i].IsZero && NamespaceKey.NamespaceOf(writes.KeyAt(i)) == KeyNamespace.Tables)
+                moments[i] = _rows!.Find(writes.KeyAt(i), out _).Moment is { IsZero: false } own
                     ? Timestamp.Later(own, RefreshedTo) : Timestamp.Later(_rows.Newest, _start);
         }
 

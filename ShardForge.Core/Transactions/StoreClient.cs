@@ -269,7 +269,7 @@ internal sealed class StoreClient
             TransactionContext.CheckDelete(options);
         long life = WriteOptions.ToTtlMilliseconds(options?.TimeToLive);
         using Deadline deadline = _context.StartDeadline(cancellationToken);
-        await WriteOneAsync(NewWrite(new KeyWrite(key, value) { LifeMilliseconds = life }), deadline).ConfigureAwait(false);
+        await WriteOneAsync(new KeyWrite(key, value) { LifeMilliseconds = life }, deadline).ConfigureAwait(false);
     }
 
     /// <summary>
@@ -289,13 +289,9 @@ internal sealed class StoreClient
         if (value is not null)
             _context.CheckValue(value);
         long life = WriteOptions.ToTtlMilliseconds(options?.TimeToLive);
-        WriteRequest request = NewWrite(new KeyWrite(key, AsMemory(value)) { LifeMilliseconds = life }) with
-        {
-            HasCondition = true,
-            ExpectedValue = AsMemory(expected),
-        };
+        KeyWrite write = new(key, AsMemory(value)) { LifeMilliseconds = life };
         using Deadline deadline = _context.StartDeadline(cancellationToken);
-        ShardResponse response = await WriteOneAsync(request, deadline).ConfigureAwait(false);
+        ShardResponse response = await WriteOneAsync(write, deadline, hasCondition: true, expected: expected).ConfigureAwait(false);
         return response.Status == ShardStatus.Ok;
     }
 
@@ -321,8 +317,7 @@ internal sealed class StoreClient
         _context.CheckKey(key);
         _context.CheckValue(operand);
         using Deadline deadline = _context.StartDeadline(cancellationToken);
-        WriteRequest request = NewWrite(new KeyWrite(key, operand)) with { Change = change };
-        ShardResponse response = await WriteOneAsync(request, deadline).ConfigureAwait(false);
+        ShardResponse response = await WriteOneAsync(new KeyWrite(key, operand), deadline, change).ConfigureAwait(false);
         if (response.Status == ShardStatus.Ok && response.Value is { } value)
             return value;
         string message = $"{change} on key {ByteOrder.Show(key.Span)} is not possible: {response.Message} Nothing was written.";
@@ -332,24 +327,21 @@ internal sealed class StoreClient
             : new ShardForgeException(message);
     }
 
-    private WriteRequest NewWrite(KeyWrite write) => new()
+    private async ValueTask<ShardResponse> WriteOneAsync(
+        KeyWrite write, Deadline deadline, ValueChange change = ValueChange.None, bool hasCondition = false, byte[]? expected = null)
     {
-        Id = _context.NextId(),
-        KnownTimestamp = _context.Timestamps.LastKnown,
-        Writes = [write],
-    };
-
-    private async ValueTask<ShardResponse> WriteOneAsync(WriteRequest request, Deadline deadline)
-    {
-        KeyWrite write = request.Writes[0];
         long bytes = write.Key.Length + (write.Value?.Length ?? 0);
         using AdmissionTicket? ticket = await _context.Gate.EnterAsync(_kind, bytes, deadline).ConfigureAwait(false);
 
-        // Copy the key and value, because the write continues after its caller has given up (R09) and may have reused the memory.
-        request.Writes[0] = write with
+        // The run is a copy, because the write continues after its caller has given up (R09) and may have reused the memory.
+        WriteRequest request = new()
         {
-            Key = write.Key.ToArray(),
-            Value = write.Value is { } value ? (ReadOnlyMemory<byte>?)value.ToArray() : null,
+            Id = _context.NextId(),
+            KnownTimestamp = _context.Timestamps.LastKnown,
+            Writes = [write],
+            Change = change,
+            HasCondition = hasCondition,
+            ExpectedValue = AsMemory(expected),
         };
         return await _context.Router.WriteAsync(request, SingleShard.Find, deadline).ConfigureAwait(false);
     }
@@ -361,14 +353,14 @@ internal sealed class StoreClient
         Check(cancellationToken);
         if (batch.Count == 0)
             return;
-        KeyWrite[] writes = CollapseWrites(batch, out long bytes);
+        WriteRun writes = CollapseWrites(batch, out long bytes);
         using Deadline deadline = _context.StartDeadline(cancellationToken);
         using AdmissionTicket? ticket = await _context.Gate.EnterAsync(_kind, bytes, deadline).ConfigureAwait(false);
         await BatchCommit.RunAsync(_context, writes, deadline.Remaining, cancellationToken).ConfigureAwait(false);
     }
 
     // Returns the last operation on each key, in key order.
-    private KeyWrite[] CollapseWrites(WriteBatch batch, out long bytes)
+    private WriteRun CollapseWrites(WriteBatch batch, out long bytes)
     {
         SortedDictionary<byte[], (byte[]? Value, long LifeMilliseconds)> last = new(ByteOrder.Instance);
         foreach ((byte[] key, byte[]? value, long life) in batch.Operations)
@@ -390,7 +382,7 @@ internal sealed class StoreClient
 
         long bytesMax = _context.Limits.TransactionBytesMax;
         return bytes <= bytesMax
-            ? writes
+            ? WriteRun.Of(writes)
             : throw new LimitExceededException(nameof(Limits.TransactionBytesMax), bytesMax, bytes,
                 $"A batch of {count:N0} writes with {bytes:N0} bytes of keys and values is over the limit of {bytesMax:N0} "
                 + "(Limits.TransactionBytesMax). Nothing was written.");

@@ -1,3 +1,4 @@
+using System.Diagnostics.CodeAnalysis;
 using ShardForge.Replication;
 using ShardForge.Replication.Protocol;
 using ShardForge.Storage;
@@ -9,13 +10,13 @@ namespace ShardForge.Transactions;
 /// <summary>A transaction's write buffer, which stays on the client until the commit and supports savepoints. Not thread-safe.</summary>
 /// <remarks>
 /// A savepoint is a version of a persistent map, so an unreferenced savepoint costs nothing. The rows of a SQL transaction go to its
-/// <see cref="Journal"/>, and enter that map only when <see cref="Current"/> is read. Several threads may read while none writes.
+/// <see cref="Journal"/>, and are copied to that map only when <see cref="Current"/> is read. Several threads may read while none writes.
 /// </remarks>
 internal sealed class TransactionWrites(Limits limits)
 {
     private const int RecentSavepointsMax = 8;
 
-    // Most statements set a savepoint, and few roll back. So a savepoint leaves this many writes unordered, which a rollback orders again.
+    // A loop of savepoints, scans and rollbacks orders so many of the earlier writes again each time.
     private const int UnorderedMax = 64;
 
     // Guards the ordering of the journal's writes, which any reader may begin. Lookups of single keys then do not use _writes.
@@ -23,12 +24,13 @@ internal sealed class TransactionWrites(Limits limits)
     private SortedMapEditor? _writes;
     private int _orderedCount;                          // how many of the journal's writes are in _writes
     private SortedMap? _current = SortedMap.Empty;      // null after a write, until Current is read again
+    private bool _hasOrdered;                           // whether a reader has needed the order of many of them
     private long _savepointCount;
 
     // The savepoints that rollbacks have invalidated, as sorted, disjoint number ranges (After, Last].
     private List<(long After, long Last)>? _passed;
 
-    // The time to live, in milliseconds, of each value that expires, keyed by the identity of the value's array.
+    // The time to live, in milliseconds, of each value outside the journal that expires, keyed by the identity of the value's array.
     private Dictionary<byte[], long>? _lives;
 
     // With a journal, the buffered writes that are never staged. They are in _writes too.
@@ -81,14 +83,16 @@ internal sealed class TransactionWrites(Limits limits)
     public SortedMap Current => Volatile.Read(ref _current) ?? Order();
 
     /// <summary>The written keys, in key order.</summary>
-    public byte[][] Keys => BufferedCount == 0 ? [] : Array.ConvertAll(Current.ToArray(), static write => write.Key);
+    public byte[][] Keys => Journal is { Count: > 0 } ? [.. ToRun().Select(static write => write.Key.ToArray())]
+        : BufferedCount == 0 ? [] : Array.ConvertAll(Current.ToArray(), static write => write.Key);
 
     // The buffered writes that are not in the journal.
     private SortedMapEditor? Unlogged => Journal is null ? _writes : _unstageable;
 
-    public bool Contains(ReadOnlySpan<byte> key) => TryGet(key, out _);
+    public bool Contains(ReadOnlySpan<byte> key) =>
+        IsBuffered(key) || _recalled?.GetAlternateLookup<ReadOnlySpan<byte>>().ContainsKey(key) == true;
 
-    public bool IsBuffered(ReadOnlySpan<byte> key) => TryGetBuffered(key, out _);
+    public bool IsBuffered(ReadOnlySpan<byte> key) => IsLogged(key) ? Journal.Contains(key) : Unlogged?.TryGet(key, out _) == true;
 
     /// <summary>Whether the key is written, or may be staged without having been recalled.</summary>
     public bool MayContain(ReadOnlySpan<byte> key) => Contains(key) || Staged?.Covers(key) == true;
@@ -101,7 +105,7 @@ internal sealed class TransactionWrites(Limits limits)
         {
             for (int i = (Journal?.Count ?? 0) - 1; i >= _orderedCount; i--)
             {
-                if (range.Contains(Journal!.Entries[i].Key))
+                if (range.Contains(Journal!.Entries.KeyAt(i)))
                     return true;
             }
 
@@ -124,9 +128,16 @@ internal sealed class TransactionWrites(Limits limits)
     private bool TryGetBuffered(ReadOnlySpan<byte> key, out byte[]? value)
     {
         value = null;
-        return Journal is not null && WriteJournal.IsStageable(key) ? Journal.TryGet(key, out value)
-            : Unlogged is { } writes && writes.TryGet(key, out value);
+        if (!IsLogged(key))
+            return Unlogged is { } writes && writes.TryGet(key, out value);
+        if (!Journal.TryGet(key, out PackedWrite write))
+            return false;
+        value = write.CopyValue();
+        return true;
     }
+
+    [MemberNotNullWhen(true, nameof(Journal))]
+    private bool IsLogged(ReadOnlySpan<byte> key) => Journal is not null && WriteJournal.IsStageable(key);
 
     private SortedMap Order()
     {
@@ -135,6 +146,7 @@ internal sealed class TransactionWrites(Limits limits)
             if (_current is { } ordered)
                 return ordered;
             _writes ??= new SortedMapEditor(SortedMap.Empty);
+            _hasOrdered |= Journal?.Count - _orderedCount > UnorderedMax;
             Journal?.CopyTo(_writes, _orderedCount);
             _orderedCount = Journal?.Count ?? 0;
             Volatile.Write(ref _current, ordered = _writes.ToMap());
@@ -149,11 +161,16 @@ internal sealed class TransactionWrites(Limits limits)
     /// <exception cref="LimitExceededException">The buffer would exceed its size limit. This write was not added.</exception>
     public void Put(byte[] key, byte[]? value, long lifeMilliseconds)
     {
+        if (IsLogged(key))
+        {
+            Put(new PackedWrite(key, value, isDelete: value is null, lifeMilliseconds));
+            return;
+        }
+
         long total = (Unlogged?.Bytes ?? 0) + key.Length + (value?.Length ?? 0);
-        bool isStageable = Journal is not null && WriteJournal.IsStageable(key);
         if (total > limits.TransactionBytesMax && TryGet(key, out byte[]? old))
             total -= key.Length + (old?.Length ?? 0);
-        if (total > limits.TransactionBytesMax && !isStageable)
+        if (total > limits.TransactionBytesMax)
         {
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), limits.TransactionBytesMax, total,
                 $"With key {ByteOrder.Show(key)} the transaction would write {total:N0} bytes of keys and values, over the limit of "
@@ -161,16 +178,31 @@ internal sealed class TransactionWrites(Limits limits)
         }
 
         value = lifeMilliseconds == 0 ? value : CopyWithLife(value!, lifeMilliseconds);
-        if (isStageable)
-            Journal!.Add(key, value, SavepointCount);
-        else
-            (_writes ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
-        if (!isStageable && Journal is not null)
+        (_writes ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
+        if (Journal is not null)
             (_unstageable ??= new SortedMapEditor(SortedMap.Empty)).Put(key, value);
+        NotePut(new PackedWrite(key, value, isDelete: value is null));
+    }
+
+    /// <summary>Buffers a copy of a write.</summary>
+    public void Put(in PackedWrite write)
+    {
+        if (!IsLogged(write.Key))
+        {
+            Put(write.Key.ToArray(), write.CopyValue(), write.LifeMilliseconds);
+            return;
+        }
+
+        Journal.Add(write, SavepointCount);
+        NotePut(write);
+    }
+
+    private void NotePut(in PackedWrite write)
+    {
         _current = null;
         PutCount++;
-        _deleteCount += value is null ? 1 : 0;
-        _heads?.Put(key, value);
+        _deleteCount += write.IsDelete ? 1 : 0;
+        _heads?.Put(write);
     }
 
     // The value gets its own array, even if it is empty, so that a rollback to a savepoint restores its time to live along with it.
@@ -182,48 +214,32 @@ internal sealed class TransactionWrites(Limits limits)
         return copy;
     }
 
-    /// <summary>Returns all writes in key order, in the form that shards accept.</summary>
-    public KeyWrite[] ToArray()
+    /// <summary>Returns all writes in key order. The run shares the journal's memory, and so is valid only until a rollback.</summary>
+    public WriteRun ToRun()
     {
-        KeyWrite[] writes = new KeyWrite[BufferedCount];
-        if (_writes is null && Journal is { Count: > 0 } journal)
-            CopyTo(journal, writes);
-        else if (Current.Root is { } root)
-            CopyTo(root, writes);
-        return writes;
-    }
-
-    // Nothing has needed the sorted map yet, so the commit does not build it.
-    private void CopyTo(WriteJournal journal, KeyWrite[] target)
-    {
-        int last = -1;
-        foreach (int at in journal.InKeyOrder())
+        WriteRun logged = Journal?.InKeyOrder(first: 0, withEarlier: false) ?? [];
+        if (Unlogged is not { Count: > 0 } others)
+            return logged;
+        EntryBuffer all = new(others.Count + logged.Length, others.Bytes + ((long)others.Count * WriteRun.BytesOf(0, 0)));
+        CopyTo(others.ToMap().Root!, all);
+        if (logged.Length > 0)
         {
-            (byte[] key, byte[]? value, _, _) = journal.Entries[at];
-            last += last >= 0 && target[last].Key.Span.SequenceEqual(key) ? 0 : 1;
-            target[last] = WriteOf(key, value);
+            all.Add(logged);
+            all.Sort();
         }
 
-        Invariant.Check(last == target.Length - 1);
+        return all.Run;
     }
 
-    private KeyWrite WriteOf(byte[] key, byte[]? value) =>
-        value is null ? new KeyWrite(key, Value: null) : new KeyWrite(key, value) { LifeMilliseconds = LifeOf(value) };
-
-    // Returns the unused rest of the target.
-    private Span<KeyWrite> CopyTo(SortedMapNode node, Span<KeyWrite> target)
+    private void CopyTo(SortedMapNode node, EntryBuffer target)
     {
-        if (node is SortedMapInner inner)
-        {
-            foreach (SortedMapNode child in inner.Children.AsSpan(0, node.Count))
-                target = CopyTo(child, target);
-            return target;
-        }
-
-        SortedMapEntry[] entries = ((SortedMapLeaf)node).Entries;
         for (int i = 0; i < node.Count; i++)
-            target[i] = WriteOf(entries[i].Key, entries[i].Value);
-        return target[node.Count..];
+        {
+            if (node is SortedMapInner inner)
+                CopyTo(inner.Children[i], target);
+            else if (((SortedMapLeaf)node).Entries[i] is var (key, value))
+                target.Add(new PackedWrite(key, value, isDelete: value is null, LifeOf(value)));
+        }
     }
 
     /// <summary>Sets a savepoint at the current writes.</summary>
@@ -232,17 +248,18 @@ internal sealed class TransactionWrites(Limits limits)
         _savepointCount++;
         if (_recent?.Count == RecentSavepointsMax)
             _recent.RemoveAt(0);
-        Ordered writes = OrderMost();
+        Ordered writes = OrderedSoFar();
         _recent?.Add((_savepointCount, writes));
         return new(Staged is null ? writes : null, _savepointCount, Staged, _unstageable?.ToMap() ?? SortedMap.Empty);
     }
 
-    private Ordered OrderMost()
+    // Most statements set a savepoint, and few transactions scan what they have written. Only these keep the journal in order.
+    private Ordered OrderedSoFar()
     {
         lock (_ordering)
         {
-            return (Journal?.Count ?? 0) - _orderedCount is > 0 and <= UnorderedMax and int left
-                ? new(_writes?.ToMap() ?? SortedMap.Empty, left) : new(Current, Left: 0);
+            return (Journal?.Count ?? 0) - _orderedCount is > 0 and int left && (left <= UnorderedMax || !_hasOrdered)
+                ? new(_writes?.ToMap() ?? SortedMap.Empty, left) : new(Current, left: 0);
         }
     }
 
@@ -264,13 +281,15 @@ internal sealed class TransactionWrites(Limits limits)
         int count = Journal?.Count ?? 0;
         Ordered? known =
             savepoint.Staged == Staged ? savepoint.Writes ?? _recent?.Find(each => each.Number == savepoint.Number).Writes : null;
-        (SortedMap map, int left) = known ?? new(savepoint.Unstageable, count);
+        (SortedMap map, int left) = (known?.Map ?? savepoint.Unstageable, known?.Left ?? count);
         _writes?.Reset(map);
         (_current, _orderedCount) = (left == 0 ? map : null, count - left);
+        if (known is not null && left > UnorderedMax && _hasOrdered)
+            (known.Map, known.Left) = (Current, 0);
         return true;
     }
 
-    /// <summary>Returns the time to live of a buffered value in milliseconds, or 0 if it never expires.</summary>
+    /// <summary>Returns the time to live of a buffered value outside the journal in milliseconds, or 0 if it never expires.</summary>
     public long LifeOf(byte[]? value) => value is null ? 0 : _lives?.GetValueOrDefault(value) ?? 0;
 
     /// <summary>Drops the buffered writes that have just been staged, and the recalled ones.</summary>
@@ -281,12 +300,6 @@ internal sealed class TransactionWrites(Limits limits)
         _recent = [];
         (Staged, _recalled, _recalledBytes) = (staged, null, 0);
         _stagedCount += keyCount;
-        for (int i = 0; _lives is not null && i < Journal!.Count; i++)
-        {
-            if (Journal.Entries[i].Value is { } value)
-                _lives.Remove(value);
-        }
-
         Journal!.Clear();
     }
 
@@ -315,6 +328,11 @@ internal sealed class TransactionWrites(Limits limits)
     /// <summary>The buffered writes at a savepoint. <paramref name="Number"/> rises from one savepoint to the next.</summary>
     public sealed record Savepoint(Ordered? Writes, long Number, StagedView? Staged, SortedMap Unstageable);
 
-    /// <summary>All buffered writes in key order, except the last <paramref name="Left"/> of the journal.</summary>
-    public readonly record struct Ordered(SortedMap Map, int Left);
+    /// <summary>All buffered writes in key order, except the last <see cref="Left"/> of the journal.</summary>
+    public sealed class Ordered(SortedMap map, int left)
+    {
+        public SortedMap Map { get; set; } = map;
+
+        public int Left { get; set; } = left;
+    }
 }

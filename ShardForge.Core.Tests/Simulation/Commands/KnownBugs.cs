@@ -92,7 +92,7 @@ internal static class KnownBugs
 
     /// <summary>A writer validates only the copy in the shard of its first key. With the hook above, that may be any.</summary>
     [Hook(typeof(ClientTransaction), "HasCopyBesideEach")]
-    public static bool ValidateOneCopy(ShardFence fence, KeyWrite[] writes, ShardMap map) => false;
+    public static bool ValidateOneCopy(ShardFence fence, WriteRun writes, ShardMap map) => false;
 
     /// <summary>A leader commits a transaction whose lock lease has ended.</summary>
     [Hook(typeof(WriteEvaluation), "MayFixUnderLease")]

@@ -154,7 +154,7 @@ public sealed class LargeTransactionTests
         await using ShardForgeConnection large = await cluster[0].OpenAsync("begin; select from t for update");
         TransactionRowLocks locks = large.Session.Transaction.Store!.Transaction.Rows;
         TaskCompletionSource round = new();
-        locks.Forget([.. locks.Read.Select(static each => each.Key)], round.Task);
+        locks.Forget([.. locks.Read.Select(each => (each.Key, locks.Find(each.Key).Level))], round.Task);
 
         foreach (int shard in (int[])[1, 2])
             await cluster[0].Admin.SplitShardAsync(shard);

@@ -1,3 +1,4 @@
+using ShardForge.Replication.Protocol;
 using ShardForge.Sql;
 using ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -25,7 +26,7 @@ public sealed class BulkCopyTests
             foreach (string key in some[1..])
                 page.Add(Convert.FromHexString(key), ValueOf(key));
             all.Add(Convert.FromHexString(some[0]), ValueOf(some[0]));
-            all.Add(page);
+            all.Add(page.Run);
         }
 
         Assert.That(all.Bytes, Is.GreaterThanOrEqualTo(keys.Sum(static key => ValueOf(key).Length)));
@@ -33,8 +34,8 @@ public sealed class BulkCopyTests
         keys.Sort(StringComparer.Ordinal);
         for (int i = 0; twice.Length == 0 && i < keys.Count; i++)
         {
-            Assert.That(Convert.ToHexString(all.KeyAt(i).Span), Is.EqualTo(keys[i]));
-            Assert.That(all.ValueAt(i).Span.SequenceEqual(ValueOf(keys[i])), Is.True);
+            Assert.That(Convert.ToHexString(all.Run.KeyAt(i)), Is.EqualTo(keys[i]));
+            Assert.That(all.Run.Read(i).Value.SequenceEqual(ValueOf(keys[i])), Is.True);
         }
 
         static byte[] ValueOf(string key) => Convert.FromHexString(string.Concat(Enumerable.Repeat(key, 2 * (key[^1] - '0'))));
@@ -47,13 +48,24 @@ public sealed class BulkCopyTests
         Assert.That(written.Add(BufferOf(0)), Has.Count.LessThan(10));
         Assert.That(written.Add(BufferOf(900)), Is.SupersetOf(Enumerable.Range(0, 100)).And.Count.LessThan(120));
 
-        static EntryBuffer BufferOf(int first)
+        static WriteRun BufferOf(int first)
         {
             EntryBuffer entries = new();
             foreach (int key in Enumerable.Range(first, 1_000))
                 entries.Add(BitConverter.GetBytes(key), []);
-            return entries;
+            return entries.Run;
         }
+    }
+
+    [TestCase(20, 30, "23505")]
+    [TestCase(30, 20, "23514")]
+    public async Task A_load_fails_at_its_first_bad_row(int duplicate, int negative, string state)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
+        await using ShardForgeConnection session = await node.OpenAsync("begin; create table t (id int primary key, n int check (n > 0))");
+        Assert.That(await session.RunAsync($"""
+            insert into t select case when i = {duplicate} then 1 else i end, (i <> {negative})::int from generate_series(1, 200) i
+            """).StateAsync(), Is.EqualTo(state));
     }
 
     [Category("Slow")]

@@ -1,3 +1,4 @@
+using ShardForge.Replication.Protocol;
 using ShardForge.Sql;
 using ShardForge.Sql.Ddl.SchemaChanges;
 using ShardForge.Sql.Rows.Tables;
@@ -123,7 +124,7 @@ public sealed class IndexUseTests
         foreach (byte[] key in keys)
             entries.Add(key, key);
         Assert.That(entries.Sort(), Is.Null);
-        Assert.That(keys.Order(ByteOrder.Instance).Where((key, i) => !entries.ValueAt(i).Span.SequenceEqual(key)), Is.Empty);
+        Assert.That(keys.Order(ByteOrder.Instance).Where((key, i) => !entries.Run.Read(i).Value.SequenceEqual(key)), Is.Empty);
         entries.Add(keys[0], []);
         Assert.That(entries.Sort(), Is.EqualTo(keys[0]));
     }
@@ -136,10 +137,10 @@ public sealed class IndexUseTests
         {
             EntryBuffer page = new(expectedCount: 8_000);
             page.Add([key], [key, 1]);
-            entries.Add(page);
+            entries.Add(page.Run);
         }
 
-        Assert.That(Enumerable.Range(0, entries.Count).Select(i => (int)entries.ValueAt(i).Span[0]), Is.EqualTo(Enumerable.Range(0, 200)));
+        Assert.That(Enumerable.Range(0, entries.Count).Select(i => (int)entries.Run.Read(i).Value[0]), Is.EqualTo(Enumerable.Range(0, 200)));
         Assert.That(entries.Bytes, Is.LessThan(100_000));
     }
 }

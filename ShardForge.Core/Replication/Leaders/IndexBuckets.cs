@@ -12,24 +12,19 @@ internal static class IndexBuckets
     public const int Count = 64;
 
     /// <returns>A bit mask of the buckets of the written keys.</returns>
-    public static ulong Of(KeyWrite[] writes)
+    public static ulong Of(WriteRun writes)
     {
         ulong buckets = 0;
         ReadOnlySpan<byte> head = [];
-        foreach (ref readonly KeyWrite write in writes.AsSpan())
+        for (int i = 0; i < writes.Length; i++)
         {
-            ReadOnlySpan<byte> key = write.Key.Span;
-            if ((head.IsEmpty || !key.StartsWith(head)) && !(head = HeadOf(key)).IsEmpty)
-                buckets |= 1UL << BucketOf(head);
+            ReadOnlySpan<byte> key = writes.KeyAt(i);
+            if ((head.IsEmpty || !key.StartsWith(head)) && NamespaceKey.NamespaceOf(key) == KeyNamespace.Tables)
+                buckets |= 1UL << BucketOf(head = HeadOf(key));
         }
 
         return buckets;
     }
-
-    /// <summary>Returns the bucket mask of packed writes, whose keys are sorted and usually belong to one index.</summary>
-    public static ulong Of(PackedWrites writes) =>
-        HeadOf(writes.Read(0, out _)) is { IsEmpty: false } head && writes.Read(writes.Count - 1, out _).StartsWith(head)
-            ? 1UL << BucketOf(head) : Of(writes.Unpack());
 
     /// <returns>The range's bucket, or null if the range is not within one index.</returns>
     public static int? Of(KeyRange range) =>

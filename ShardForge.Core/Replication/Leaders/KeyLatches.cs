@@ -1,3 +1,5 @@
+using ShardForge.Replication.Protocol;
+
 namespace ShardForge.Replication.Leaders;
 
 /// <summary>
@@ -6,11 +8,13 @@ namespace ShardForge.Replication.Leaders;
 /// <remarks>
 /// Keys are identified only by their 64-bit hashes. Colliding keys share a latch, which causes a needless wait but no error. Most keys have
 /// one write, which is stored directly in the table; a <see cref="KeyQueue"/> replaces it when a second write arrives.
-/// <para>A sorted run stays out of the table. Each other write searches it for its keys, and of two that meet, the later one waits. Runs
-/// are not compared with each other, because a replica publishes one step at a time.</para>
+/// <para>A long sorted run stays out of the table. Each other write searches it for its keys, and of two that meet, the later one waits.
+/// That is cheaper than hashing only while there are few others.</para>
 /// </remarks>
 internal sealed class KeyLatches
 {
+    private const int RunKeysMin = 64, RunsMax = 8;
+
     private readonly LatchTable _byHash = new();
     private readonly List<RegisteredWrite> _runs = [];
 
@@ -23,29 +27,33 @@ internal sealed class KeyLatches
     {
         foreach (RegisteredWrite holder in _runs)
         {
-            if (holder.LatchedRun!.Meets(write.Request.Writes))
+            if (write.Meets(holder.Run, withRun: true))
                 Follow(holder, write);
         }
 
-        if (write.LatchedRun is { } run)
+        // Only one step of publishing runs at a time.
+        write.LatchesRun = write is { IsSorted: true, IsShared: false } && (write.Request.Step == WriteStep.Publish
+            || (write.Run.Length >= Math.Max(RunKeysMin, _byHash.Count) && _runs.Count < RunsMax && !write.Request.IsFill));
+        if (write.LatchesRun)
         {
             for (; earlier is not null; earlier = earlier.Next)
             {
-                if (run.Meets(earlier.Request.Writes))
+                if (earlier.Meets(write.Run, withRun: false))
                     Follow(earlier, write);
             }
 
             _runs.Add(write);
         }
 
-        for (int i = 0; i < write.KeyHashes.Length; i++)
+        ReadOnlySpan<ulong> hashes = write.LatchedHashes;
+        for (int i = 0; i < hashes.Length; i++)
         {
-            _byHash.PrefetchAhead(write.KeyHashes, i);
-            ref object? there = ref _byHash.GetOrAdd(write.KeyHashes[i], write);
+            _byHash.PrefetchAhead(hashes, i);
+            ref object? there = ref _byHash.GetOrAdd(hashes[i], write);
             if (there == write)
                 continue;
             if (there is not KeyQueue queue)
-                there = queue = new KeyQueue(write.KeyHashes[i], (RegisteredWrite)there!);
+                there = queue = new KeyQueue(hashes[i], (RegisteredWrite)there!);
             queue.Add(write);
         }
     }
@@ -53,7 +61,7 @@ internal sealed class KeyLatches
     /// <summary>Removes a write, and grants its latches to the next writes.</summary>
     public void Remove(RegisteredWrite write, ReleasedWaiters released)
     {
-        if (write.LatchedRun is not null)
+        if (write.LatchesRun)
             _runs.Remove(write);
         for (int i = 0; i < write.Followers?.Count; i++)
         {
@@ -61,10 +69,11 @@ internal sealed class KeyLatches
                 released.AddLatched(next, granted: true);
         }
 
-        for (int i = 0; i < write.KeyHashes.Length; i++)
+        ReadOnlySpan<ulong> hashes = write.LatchedHashes;
+        for (int i = 0; i < hashes.Length; i++)
         {
-            _byHash.PrefetchAhead(write.KeyHashes, i);
-            ulong hash = write.KeyHashes[i];
+            _byHash.PrefetchAhead(hashes, i);
+            ulong hash = hashes[i];
             if (write.IsQueued && _byHash[hash] is KeyQueue queue)
             {
                 queue.Remove(write, released);
@@ -82,7 +91,7 @@ internal sealed class KeyLatches
     {
         if (!write.IsQueued)
             return;
-        foreach (ulong hash in write.KeyHashes)
+        foreach (ulong hash in write.LatchedHashes)
         {
             if (_byHash[hash] is KeyQueue queue)
                 queue.HighestFixed = Timestamp.Later(queue.HighestFixed, write.CommitTimestamp);
@@ -92,7 +101,7 @@ internal sealed class KeyLatches
     /// <summary>Shares the latches of a blind write that has its commit timestamp with the next blind writes.</summary>
     public void Share(RegisteredWrite write, ReleasedWaiters released)
     {
-        foreach (ulong hash in write.KeyHashes)
+        foreach (ulong hash in write.LatchedHashes)
             (_byHash[hash] as KeyQueue)?.Grant(released);
     }
 
@@ -104,15 +113,23 @@ internal sealed class KeyLatches
         _ => default,
     };
 
-    public bool Contains(ulong hash) => _byHash[hash] is not null;
-
-    /// <summary>Returns the writes registered on a key, in arrival order.</summary>
-    public IReadOnlyList<RegisteredWrite> On(ReadOnlySpan<byte> key) => _byHash[KeyComparer.Hash(key)] switch
+    /// <summary>Returns the writes registered on a key, apart from a step of publishing.</summary>
+    public IReadOnlyList<RegisteredWrite> On(ReadOnlySpan<byte> key)
     {
-        KeyQueue queue => queue.Writes,
-        RegisteredWrite only => new[] { only },
-        _ => Array.Empty<RegisteredWrite>(),
-    };
+        IReadOnlyList<RegisteredWrite> found = _byHash[KeyComparer.Hash(key)] switch
+        {
+            KeyQueue queue => queue.Writes,
+            RegisteredWrite only => new[] { only },
+            _ => Array.Empty<RegisteredWrite>(),
+        };
+        foreach (RegisteredWrite holder in _runs)
+        {
+            if (holder.HoldsUpReads && holder.Run.Has(key))
+                found = [.. found, holder];
+        }
+
+        return found;
+    }
 
     private static void Follow(RegisteredWrite earlier, RegisteredWrite later)
     {

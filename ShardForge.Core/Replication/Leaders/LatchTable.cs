@@ -18,12 +18,14 @@ internal sealed class LatchTable
     private (ulong Hash, object? Value)[] _places = new (ulong, object?)[FirstPlaces];
     private int _count;
 
+    public int Count => _count;
+
     /// <summary>The value for a hash, or null.</summary>
     public object? this[ulong hash] => _places[Find(hash)].Value;
 
     /// <summary>Prefetches the slot of a hash a few positions after <paramref name="at"/>, for a loop over the hashes.</summary>
     [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    public unsafe void PrefetchAhead(ulong[] hashes, int at)
+    public unsafe void PrefetchAhead(ReadOnlySpan<ulong> hashes, int at)
     {
         if (at + Ahead < hashes.Length)
             Prefetch.Line(Unsafe.AsPointer(ref _places[HomeOf(hashes[at + Ahead])].Hash));

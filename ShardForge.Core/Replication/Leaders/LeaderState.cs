@@ -260,15 +260,15 @@ internal sealed class LeaderState(
         Recent.Note(write, commit);
         _latches.NoteFixed(write);
 
-        // Packed keys have no latches, so only highestRead can push later writes of those keys above this one (R58).
-        if (write.Request.Packed is not null)
+        // The keys of a fill have no latches, so only highestRead can push later writes of those keys above this one (R58).
+        if (write.Request.IsFill)
             HighestRead = Timestamp.Later(HighestRead, commit);
     }
 
     // ---- reads that wait for writes
 
     /// <summary>Whether any write is registered on a key.</summary>
-    public bool IsRegisteredLocked(ulong keyHash) => _latches.Contains(keyHash);
+    public bool IsRegisteredLocked(ReadOnlySpan<byte> key) => _latches.On(key).Count > 0;
 
     /// <summary>Whether a write of any transaction but one is registered on a key.</summary>
     public bool HasOtherWriteLocked(ReadOnlySpan<byte> key, OperationId own) => _latches.On(key).Any(write => write.Request.Id != own);
@@ -277,7 +277,7 @@ internal sealed class LeaderState(
     public bool IsRegisteredLocked(KeyRange range)
     {
         RegisteredWrite? write = _first;
-        while (write is not null && !Meets(write, range))
+        while (write is not null && !write.Meets(range))
             write = write.Next;
         return write is not null;
     }
@@ -356,7 +356,7 @@ internal sealed class LeaderState(
     {
         for (RegisteredWrite? write = _first; write is not null; write = write.Next)
         {
-            if (IsFixedAtOrBelow(write, readAt) && Meets(write, range))
+            if (IsFixedAtOrBelow(write, readAt) && write.Meets(range))
                 Await(ref waiter, write);
         }
     }
@@ -383,7 +383,7 @@ internal sealed class LeaderState(
         {
             for (RegisteredWrite? write = _first; write is not null; write = write.Next)
             {
-                if (write != own && IsFixedAtOrBelow(write, readAt) && Meets(write, own.Request.ReadRanges[i]))
+                if (write != own && IsFixedAtOrBelow(write, readAt) && write.Meets(own.Request.ReadRanges[i]))
                     return own.Request.ReadRanges[i].Start;
             }
         }
@@ -481,20 +481,6 @@ internal sealed class LeaderState(
 
     private static bool IsFixedAtOrBelow(RegisteredWrite write, Timestamp readAt) =>
         !write.CommitTimestamp.IsZero && write.CommitTimestamp <= readAt;
-
-    /// <summary>Whether a write has a key in a range.</summary>
-    public static bool Meets(RegisteredWrite write, KeyRange range)
-    {
-        if (write.Request.Packed is { } packed)
-            return packed.Meets(range);
-        foreach (KeyWrite keyWrite in write.Request.Writes)
-        {
-            if (range.ContainsOfNamespace(keyWrite.Key.Span))
-                return true;
-        }
-
-        return false;
-    }
 
     private void Await(ref ReadWaiter? waiter, RegisteredWrite write)
     {

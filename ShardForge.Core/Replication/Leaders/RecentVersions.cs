@@ -32,7 +32,7 @@ internal sealed class RecentVersions
     /// </summary>
     public Timestamp Bound(KeyRange range) => IndexBuckets.Of(range) is { } bucket ? new(Volatile.Read(ref _indexes[bucket])) : Timestamp.Max;
 
-    /// <summary>Returns the bound for all keys of the indexes that a write touches.</summary>
+    /// <summary>Returns the bound for all keys of the indexes that a write touches, and so for all its keys of tables.</summary>
     public Timestamp BoundOfIndexes(RegisteredWrite write)
     {
         ulong bound = 0;
@@ -43,10 +43,11 @@ internal sealed class RecentVersions
 
     public void Note(RegisteredWrite write, Timestamp version)
     {
-        // Packed keys are not hashed. Raise all buckets, as so many keys would hit most of them anyway.
-        for (int i = 0; i < BucketCount && write.Request.Packed is not null; i++)
+        // The keys of a fill or of a step of publishing are not hashed. Raise all buckets, as so many keys would hit most of them anyway.
+        bool raisesAll = write.Request is { IsPrepared: true, Writes.Length: > 1 };
+        for (int i = 0; i < BucketCount && raisesAll; i++)
             Raise(ref _buckets[i], version);
-        foreach (ulong hash in write.KeyHashes)
+        foreach (ulong hash in raisesAll ? [] : write.KeyHashes)
             Raise(ref _buckets[hash % BucketCount], version);
         for (ulong bits = write.Indexes; bits != 0; bits &= bits - 1)
             Raise(ref _indexes[BitOperations.TrailingZeroCount(bits)], version);

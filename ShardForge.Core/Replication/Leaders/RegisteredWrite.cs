@@ -129,6 +129,7 @@ internal sealed class SplitCommand(TaskCreationOptions continuations) : PendingC
 /// </summary>
 internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcome awaited) : PendingCommand(awaited)
 {
+    private readonly ulong _firstHash = request.Writes.Length == 0 ? 0 : KeyComparer.Hash(request.Writes.KeyAt(0));
     private Promise<bool>? _latches;
 
     public WriteRequest Request { get; } = request;
@@ -144,33 +145,45 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcom
     };
 
     /// <summary>Whether the write only deletes. Such a write needs little space and eventually frees some.</summary>
-    public bool OnlyDeletes { get; } = Array.TrueForAll(request.Writes, static write => write.Value is null);
+    public bool OnlyDeletes { get; } = !request.Writes.Exists(static write => !write.IsDelete);
 
-    /// <summary>The hashes of the write's keys, in request order.</summary>
-    public ulong[] KeyHashes { get; } = HashesOf(request);
+    /// <summary>The hashes of the write's keys, in request order. Of a fill, only the first key is checked and latched (R58).</summary>
+    public ulong[] KeyHashes => field ??= HashKeys();
+
+    /// <summary>Whether there are keys after the first, which may be an anchor, and they are known to ascend.</summary>
+    public bool IsSorted { get; init; }
+
+    /// <summary>The keys after the first.</summary>
+    public WriteRun Run => Request.Writes[1..];
+
+    /// <summary>Whether <see cref="Run"/> is latched as a whole, without hashing its keys.</summary>
+    public bool LatchesRun { get; set; }
+
+    /// <summary>The hashes of the keys that are latched one by one.</summary>
+    public ReadOnlySpan<ulong> LatchedHashes => LatchesRun ? new ReadOnlySpan<ulong>(in _firstHash) : KeyHashes;
 
     /// <summary>Whether a key is the anchor of two requests that stage writes with the same record, so that their order is free.</summary>
     public bool SharesAnchorWith(RegisteredWrite other, ulong hash) =>
-        Request is { Step: WriteStep.Stage, Writes: [{ Value: { } record }, _, ..] } && KeyHashes[0] == hash
-        && other.Request is { Step: WriteStep.Stage, Writes: [{ Value: { } same }, _, ..] } && record.Span.SequenceEqual(same.Span);
+        Request is { Step: WriteStep.Stage, Writes.Length: > 1 } && other.Request is { Step: WriteStep.Stage, Writes.Length: > 1 }
+        && _firstHash == hash && Request.Writes.Read(0).Value.SequenceEqual(other.Request.Writes.Read(0).Value);
 
     /// <summary>A bit mask of the <see cref="IndexBuckets"/> that the write touches.</summary>
-    public ulong Indexes { get; } = request.Packed is { } packed ? IndexBuckets.Of(packed) : IndexBuckets.Of(request.Writes);
+    public ulong Indexes { get; } = IndexBuckets.Of(request.Writes);
 
     /// <summary>The union of <see cref="BitOf"/> over the write's keys.</summary>
     public ulong KeyBits
     {
         get
         {
-            ulong bits = 0;
-            for (int i = 0; i < KeyHashes.Length && bits != ulong.MaxValue; i++)
-                bits |= BitOf(KeyHashes[i]);
+            ulong bits = HoldsUpReads ? ulong.MaxValue : 0;
+            for (int i = 0; i < LatchedHashes.Length && bits != ulong.MaxValue; i++)
+                bits |= BitOf(LatchedHashes[i]);
             return bits;
         }
     }
 
-    /// <summary>The keys that a step of publishing latches as a whole, without hashing them (R89), or null.</summary>
-    public PackedWrites? LatchedRun => Request.Step == WriteStep.Publish ? Request.Packed : null;
+    /// <summary>Whether reads have to look for their keys in the latched run. Publishing changes no answer (R89).</summary>
+    public bool HoldsUpReads => LatchesRun && Request.Step != WriteStep.Publish;
 
     /// <summary>The later writes that wait for this one, because one of the two has a key in the other's run.</summary>
     public List<RegisteredWrite>? Followers { get; set; }
@@ -199,7 +212,7 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcom
     /// </summary>
     public Timestamp EarlierTimestamp { get; set; }
 
-    /// <summary>For each key of the request or of its run, whether the command leaves it untouched. Null if no key is skipped.</summary>
+    /// <summary>For each key of the request, whether the command leaves it untouched. Null if no key is skipped.</summary>
     public bool[]? Skipped { get; set; }
 
     /// <summary>The committed transactions' locks that the write resolves in its own entry, or null.</summary>
@@ -251,20 +264,46 @@ internal sealed class RegisteredWrite(WriteRequest request, AwaitedCommandOutcom
 
     public bool Writes(ReadOnlySpan<byte> key)
     {
-        foreach (KeyWrite write in Request.Writes)
+        for (int i = 0; i < UnsortedCount; i++)
         {
-            if (write.Key.Span.SequenceEqual(key))
+            if (Request.Writes.KeyAt(i).SequenceEqual(key))
                 return true;
         }
 
-        return false;
+        return IsSorted && Run.Has(key);
     }
 
-    private static ulong[] HashesOf(WriteRequest request)
+    /// <summary>Whether the write has a key in a range.</summary>
+    public bool Meets(KeyRange range)
     {
-        ulong[] hashes = new ulong[request.Writes.Length];
+        for (int i = 0; i < UnsortedCount; i++)
+        {
+            if (range.ContainsOfNamespace(Request.Writes.KeyAt(i)))
+                return true;
+        }
+
+        return IsSorted && Run.Meets(range);
+    }
+
+    /// <summary>Whether the write has a key in a sorted run, among those that it latches one by one or as well among the others.</summary>
+    public bool Meets(WriteRun sorted, bool withRun)
+    {
+        for (int i = 0; i < UnsortedCount; i++)
+        {
+            if (sorted.Has(Request.Writes.KeyAt(i)))
+                return true;
+        }
+
+        return IsSorted && !Request.IsFill && (withRun || !LatchesRun) && Run.Meets(sorted);
+    }
+
+    private int UnsortedCount => IsSorted ? 1 : Request.Writes.Length;
+
+    private ulong[] HashKeys()
+    {
+        ulong[] hashes = new ulong[Request.IsFill ? 1 : Request.Writes.Length];
         for (int i = 0; i < hashes.Length; i++)
-            hashes[i] = KeyComparer.Hash(request.Writes[i].Key.Span);
+            hashes[i] = i == 0 ? _firstHash : KeyComparer.Hash(Request.Writes.KeyAt(i));
         return hashes;
     }
 }

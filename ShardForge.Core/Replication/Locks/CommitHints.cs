@@ -41,7 +41,7 @@ internal sealed class CommitHints(ReplicaCore core, ReplicaLocks locks) : Replic
     }
 
     /// <summary>Records a hint for the keys of a resolution request.</summary>
-    public void Hint(OperationId transaction, Timestamp commit, KeyWrite[] writes)
+    public void Hint(OperationId transaction, Timestamp commit, WriteRun writes)
     {
         ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[writes.Length];
         for (int i = 0; i < keys.Length; i++)

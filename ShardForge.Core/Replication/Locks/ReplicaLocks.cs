@@ -165,9 +165,9 @@ internal sealed class ReplicaLocks
     /// <summary>Whether a transaction has a lock on any of a resolution's keys.</summary>
     public bool HoldsAny(WriteRequest resolution)
     {
-        foreach (KeyWrite write in resolution.Writes)
+        for (int i = 0; i < resolution.Writes.Length; i++)
         {
-            if (TryGet(write.Key.Span, out HeldLock? held) && held.Lock.Transaction == resolution.Id)
+            if (TryGet(resolution.Writes.KeyAt(i), out HeldLock? held) && held.Lock.Transaction == resolution.Id)
                 return true;
         }
 

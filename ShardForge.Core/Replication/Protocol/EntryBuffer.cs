@@ -1,157 +1,122 @@
 using System.Runtime.CompilerServices;
-using System.Runtime.InteropServices;
-using ShardForge.Common;
-using ShardForge.Replication.Protocol;
-using ShardForge.Routing;
 
-namespace ShardForge.Sql.Ddl.SchemaChanges;
+namespace ShardForge.Replication.Protocol;
 
-/// <summary>
-/// A sortable buffer of keys and values, packed into byte blocks so that millions of entries cost the garbage collector little.
-/// </summary>
-/// <remarks>The entry format and the encoding of positions are those of <see cref="PackedWrites"/>.</remarks>
+/// <summary>A sortable log of writes, packed into byte blocks so that millions of them cost the garbage collector little.</summary>
+/// <remarks>The format is that of <see cref="WriteRun"/>. Not thread-safe.</remarks>
 /// <param name="expectedCount">The capacity, in entries, that is allocated as soon as there are more than a few.</param>
-internal sealed class EntryBuffer(int expectedCount = 0)
+/// <param name="expectedBytes">The size of the first block, unless that would be large.</param>
+internal sealed class EntryBuffer(int expectedCount = 0, long expectedBytes = int.MaxValue)
 {
-    private const int HeadBytes = PackedWrites.HeadBytes;
-
     // The GC frees small arrays cheaply but copies those that live long, and it never moves arrays on the large object heap. So a buffer
     // starts with small blocks, and switches to large ones as it grows.
     private const int SmallBlockBytes = 32 * 1024, SmallBlocksMax = 32, LargeBlockBytes = 128 * 1024;
 
-    private const int FewEntries = 128;
+    private const int FewEntries = 128, KeptBlocksMax = 16;
 
-    private readonly List<byte[]> _blocks = [];
-    private readonly List<long> _places = new(Math.Min(expectedCount, FewEntries));
-    private int _freeBytes;
+    private byte[][] _blocks = [];
+    private long[] _places = [];
 
-    public int Count => _places.Count;
+    // The blocks after those in use are left from before a truncation, or null.
+    private int _blockCount, _freeBytes;
 
+    public int Count { get; private set; }
+
+    /// <summary>The size of the blocks in use.</summary>
     public long Bytes { get; private set; }
 
-    private ReadOnlySpan<byte[]> Blocks => CollectionsMarshal.AsSpan(_blocks);
+    /// <summary>The entries so far. Later ones do not change the run, but <see cref="Sort"/> and <see cref="Truncate"/> do.</summary>
+    public WriteRun Run => new(_blocks, _places, first: 0, Count);
 
+    public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value) => value.CopyTo(AddBlank(key, value.Length));
+
+    public void Add(in KeyWrite write) =>
+        Add(new PackedWrite(write.Key.Span, write.Value.GetValueOrDefault().Span, write.Value is null, write.LifeMilliseconds));
+
+    public void Add(scoped in PackedWrite write) =>
+        write.Value.CopyTo(AddBlank(write.Key, write.IsDelete ? WriteRun.Delete : write.Value.Length, write.LifeMilliseconds));
+
+    /// <summary>Adds an entry, and returns the room for its value, which the caller has to fill.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    public void Add(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
+    public Span<byte> AddBlank(scoped ReadOnlySpan<byte> key, int valueBytes, long lifeMilliseconds = 0)
     {
-        int bytes = HeadBytes + key.Length + value.Length;
+        int bytes = WriteRun.BytesOf(key.Length, valueBytes, lifeMilliseconds);
         if (bytes > _freeBytes)
-        {
-            _freeBytes = Math.Max(bytes, _blocks.Count < SmallBlocksMax ? SmallBlockBytes : LargeBlockBytes);
-            _blocks.Add(GC.AllocateUninitializedArray<byte>(_freeBytes));
-            Bytes += _freeBytes;
-        }
-
-        int offset = _blocks[^1].Length - _freeBytes;
-        PackedWrites.Write(_blocks[^1].AsSpan(offset, bytes), key, value);
-        if (_places.Count == FewEntries)
-            _places.EnsureCapacity(expectedCount);
-        _places.Add(((long)(_blocks.Count - 1) << 32) + offset);
+            BeginBlock(bytes);
+        if (Count == _places.Length)
+            Reserve(Count >= FewEntries ? expectedCount : expectedCount == 0 ? 4 : Math.Min(expectedCount, FewEntries));
+        byte[] block = _blocks[_blockCount - 1];
+        int offset = block.Length - _freeBytes;
+        _places[Count++] = ((long)(_blockCount - 1) << 32) + offset;
         _freeBytes -= bytes;
+        return WriteRun.Write(block.AsSpan(offset, bytes), key, valueBytes, lifeMilliseconds);
     }
 
-    /// <summary>Appends all entries of <paramref name="other"/> and takes ownership of its blocks.</summary>
-    public void Add(EntryBuffer other)
+    /// <summary>Appends the entries of a run, whose blocks must not change afterwards. This buffer must not be truncated then.</summary>
+    public void Add(WriteRun run)
     {
         // A page of wide rows has few entries, and its block is mostly empty. Keeping such blocks would fill the old generation.
-        if (other._blocks.Count <= 1)
+        if (run.Blocks is [] or [_] or [_, null, ..])
         {
-            for (int i = 0; i < other.Count; i++)
-                Add(other.KeyAt(i).Span, other.ValueAt(i).Span);
+            for (int i = 0; i < run.Length; i++)
+                Add(run.Read(i));
             return;
         }
 
-        foreach (long place in other._places)
-            _places.Add(place + ((long)_blocks.Count << 32));
-        _blocks.AddRange(other._blocks);
+        if (Count + run.Length > _places.Length)
+            Reserve(Count + run.Length);
+        foreach (long place in run.Places)
+            _places[Count++] = place + ((long)_blockCount << 32);
+        foreach (byte[] block in run.Blocks.TakeWhile(static block => block is not null))
+            Use(block);
         _freeBytes = 0;
-        Bytes += other.Bytes;
     }
 
-    public ReadOnlyMemory<byte> KeyAt(int index) => PackedWrites.WriteAt(Blocks, _places[index]).Key;
-
-    public ReadOnlyMemory<byte> ValueAt(int index) => PackedWrites.WriteAt(Blocks, _places[index]).Value!.Value;
-
-    /// <summary>Splits the sorted entries into batches for one shard each. The batches of a shard are in key order.</summary>
-    /// <exception cref="LimitExceededException">A key or value is too long.</exception>
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    public List<(ShardRoute Route, PackedWrites Writes)> Cut(ShardMap map, int partKeysMax, int partBytesMax, Limits limits)
+    /// <summary>Removes the entries from a position on, whose memory the next ones overwrite. The buffer must not be sorted.</summary>
+    public void Truncate(int count)
     {
-        List<(ShardRoute, PackedWrites)> parts = [];
-        PackedWrites?[] filling = new PackedWrites?[map.Shards.Count];
-        byte[][] blocks = [.. _blocks];
-        foreach (long place in CollectionsMarshal.AsSpan(_places))
+        if (count == Count)
+            return;
+        long place = _places[Count = count];
+        for (int last = (int)(place >> 32); _blockCount - 1 > last;)
         {
-            ReadOnlySpan<byte> key = PackedWrites.Read(blocks, place, out ReadOnlySpan<byte> value);
-            limits.CheckKey(key);
-            limits.CheckValue(value.Length);
-            int shard = map.IndexOf(NamespaceKey.SlotOf(key).Value);
-            if (filling[shard] is not { } part || part.Count == partKeysMax || part.Bytes >= partBytesMax)
-                parts.Add((map.Shards[shard], filling[shard] = part = new PackedWrites(blocks, Math.Min(Count, partKeysMax))));
-            part.Add(place, key.Length + value.Length);
+            Bytes -= _blocks[--_blockCount].Length;
+            if (_blockCount >= KeptBlocksMax || _blocks[_blockCount].Length > SmallBlockBytes)
+                _blocks[_blockCount] = null!;
         }
 
-        return parts;
+        _freeBytes = _blocks[_blockCount - 1].Length - unchecked((int)place);
     }
 
-    /// <summary>Sorts the entries by key: a radix sort on eight bytes at a time, repeated on the next bytes for each run of ties.</summary>
-    /// <remarks>No key is a prefix of another, so padding a short key with zeros does not affect the order.</remarks>
+    /// <summary>Sorts the entries by key, and those of one key by their age.</summary>
     /// <returns>The lowest duplicate key, or null if all keys are distinct.</returns>
     public byte[]? Sort()
     {
-        if (IsInOrder(descending: true))
-            _places.Reverse();
-        else if (!IsInOrder(descending: false))
-            return SortByWords();
-        return null;
-    }
-
-    // Timestamps and serial numbers are often already in primary key order. For other columns this check fails within a few entries.
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private bool IsInOrder(bool descending)
-    {
-        ReadOnlySpan<byte> before = [];
-        for (int i = 0; i < Count; i++)
+        WriteRun run = Run;
+        for (int i = RunSort.Sort(_blocks, _places.AsSpan(0, Count)) ? 1 : Count; i < Count; i++)
         {
-            ReadOnlySpan<byte> key = KeyOf(_places[descending ? Count - 1 - i : i]);
-            if (before.SequenceCompareTo(key) >= 0)
-                return false;
-            before = key;
-        }
-
-        return true;
-    }
-
-    [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private byte[]? SortByWords()
-    {
-        ulong[] numbers = GC.AllocateUninitializedArray<ulong>(Count);
-        Stack<(int First, int Count, int Depth)> runs = new(Count > 1 ? [(0, Count, 0)] : []);
-        while (runs.TryPop(out (int First, int Count, int Depth) run))
-        {
-            Span<long> places = CollectionsMarshal.AsSpan(_places).Slice(run.First, run.Count);
-            Span<ulong> heads = numbers.AsSpan(run.First, run.Count);
-            ReadOnlySpan<byte> first = KeyOf(places[0]);
-            int depth = first.Length;
-            for (int i = 1; i < places.Length && depth > run.Depth; i++)
-                depth = first[..depth].CommonPrefixLength(KeyOf(places[i]));
-            if (depth == first.Length)
-                return first.ToArray();
-            for (int i = 0; i < places.Length; i++)
-                heads[i] = AbbreviatedKey.Of(KeyOf(places[i])[depth..]);
-            RadixSort.Sort(heads, places);
-            for (int end = heads.Length, start = end - 1; end > 0; end = start--)
-            {
-                while (start > 0 && heads[start - 1] == heads[start])
-                    start--;
-                if (end - start > 1)
-                    runs.Push((run.First + start, end - start, depth + sizeof(ulong)));
-            }
+            if (run.KeyAt(i - 1).SequenceEqual(run.KeyAt(i)))
+                return run.KeyAt(i).ToArray();
         }
 
         return null;
     }
 
-    [MethodImpl(MethodImplOptions.AggressiveInlining)]
-    private ReadOnlySpan<byte> KeyOf(long place) => PackedWrites.Read(Blocks, place, out _);
+    private void Reserve(int count) => Array.Resize(ref _places, Math.Max(count, 2 * _places.Length));
+
+    private void BeginBlock(int bytesMin)
+    {
+        long bytes = _blockCount >= SmallBlocksMax ? LargeBlockBytes
+            : Math.Min(SmallBlockBytes, _blockCount == 0 ? expectedBytes : 4L * _blocks[_blockCount - 1].Length);
+        Use(_blockCount < _blocks.Length && _blocks[_blockCount] is { } left && left.Length >= bytesMin
+            ? left : GC.AllocateUninitializedArray<byte>((int)Math.Max(bytesMin, bytes)));
+    }
+
+    private void Use(byte[] block)
+    {
+        if (_blockCount == _blocks.Length)
+            Array.Resize(ref _blocks, Math.Max(1, 2 * _blockCount));
+        (_blocks[_blockCount++], _freeBytes) = (block, block.Length);
+        Bytes += block.Length;
+    }
 }

@@ -380,10 +380,13 @@ internal static class ShardCodec
         }
 
         writer.Count(write.Writes.Length);
-        foreach (KeyWrite keyWrite in write.Writes)
+        for (int i = 0; i < write.Writes.Length; i++)
         {
-            writer.Bytes(keyWrite.Key.Span);
-            writer.OptionalBytes(keyWrite.Value);
+            PackedWrite each = write.Writes.Read(i);
+            writer.Bytes(each.Key);
+            writer.Byte(each.IsDelete ? (byte)0 : (byte)1);
+            if (!each.IsDelete)
+                writer.Bytes(each.Value);
         }
 
         writer.OptionalBytes(write.ExpectedValue);
@@ -397,7 +400,7 @@ internal static class ShardCodec
         foreach (Timestamp since in write.ReadSince)
             writer.UInt64(since.Value);
         for (int i = 0; hasLives && i < write.Writes.Length; i++)
-            writer.UInt64((ulong)write.Writes[i].LifeMilliseconds);
+            writer.UInt64((ulong)write.Writes.Read(i).LifeMilliseconds);
         if (write.LockLease != 0)
             writer.UInt64(write.LockLease);
     }
@@ -470,9 +473,7 @@ internal static class ShardCodec
         if (step > WriteStep.Stage || (step == WriteStep.Prewrite) != (prewrite is not null))
             throw new InvalidDataException(
                 $"Invalid write request: step {(byte)step} {(prewrite is null ? "without" : "with")} prewrite data.");
-        KeyWrite[] writes = new KeyWrite[reader.Count(elementBytesMin: 2)];
-        for (int i = 0; i < writes.Length; i++)
-            writes[i] = new KeyWrite(reader.Bytes(), reader.OptionalMemory());
+        WriteRun writes = ReadWrites(ref reader);
         ReadOnlyMemory<byte>? expected = reader.OptionalMemory();
         Timestamp? start = reader.OptionalTimestamp();
         bool hasCondition = (flags & ConditionFlag) != 0;
@@ -505,14 +506,35 @@ internal static class ShardCodec
         };
         if (request.ReadSince.Length > request.ReadKeys.Count)
             throw new InvalidDataException("Invalid write request: it has more read timestamps than read keys.");
-        for (int i = 0; (flags & LifeFlag) != 0 && i < writes.Length; i++)
+        if ((flags & LifeFlag) != 0)
+            request = request with { Writes = ReadLives(ref reader, writes) };
+        return (flags & LeaseFlag) != 0 ? request with { LockLease = reader.UInt64() } : request;
+    }
+
+    private static WriteRun ReadWrites(ref ShardReader reader)
+    {
+        int count = reader.Count(elementBytesMin: 2);
+        EntryBuffer writes = new(count, reader.BytesLeft + ((long)count * WriteRun.BytesOf(keyBytes: 0, valueBytes: 0)));
+        while (writes.Count < count)
         {
-            writes[i] = writes[i] with { LifeMilliseconds = (long)reader.UInt64() };
-            if (writes[i].LifeMilliseconds < 0 || (writes[i].LifeMilliseconds > 0 && writes[i].Value is null))
+            ReadOnlySpan<byte> key = reader.Span();
+            writes.Add(reader.Boolean() ? new PackedWrite(key, reader.Span()) : new PackedWrite(key, [], isDelete: true));
+        }
+
+        return writes.Run;
+    }
+
+    private static WriteRun ReadLives(ref ShardReader reader, WriteRun writes)
+    {
+        KeyWrite[] expiring = [.. writes];
+        foreach (ref KeyWrite write in expiring.AsSpan())
+        {
+            write = write with { LifeMilliseconds = (long)reader.UInt64() };
+            if (write.LifeMilliseconds < 0 || (write.LifeMilliseconds > 0 && write.Value is null))
                 throw new InvalidDataException("Invalid write request: a time to live is negative or belongs to a delete.");
         }
 
-        return (flags & LeaseFlag) != 0 ? request with { LockLease = reader.UInt64() } : request;
+        return WriteRun.Of(expiring);
     }
 
     private static Timestamp[] ReadLockedAt(ref ShardReader reader, int count)

@@ -1,4 +1,3 @@
-using System.Runtime.InteropServices;
 using ShardForge.Consensus;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Feed;
@@ -409,10 +408,13 @@ internal sealed record WriteRequest : ShardRequest
     public ValueChange Change { get; init; }
 
     /// <summary>
-    /// The keys of a bulk fill, of which <see cref="Writes"/> holds only the first, or those of a step of publishing. There is at least
-    /// one. Such a request is never sent to another node or retried.
+    /// Whether this is a sorted part of a range that only its sender can see (R58). Such a request is never sent to another node or
+    /// retried.
     /// </summary>
-    public PackedWrites? Packed { get; init; }
+    public bool IsFill { get; init; }
+
+    /// <summary>Whether the keys are sorted and within the limits, and belong to the shard if it has the request's epoch.</summary>
+    public bool IsPrepared => IsFill || Step == WriteStep.Publish;
 
     /// <summary>The lock information of a prewrite. Null for other steps.</summary>
     public PrewriteSpec? Prewrite { get; init; }
@@ -442,7 +444,7 @@ internal sealed record WriteRequest : ShardRequest
     /// <summary>
     /// The writes, with each key once. The shard uses their memory until the write has ended, which may be long after the response (R09).
     /// </summary>
-    public required KeyWrite[] Writes { get; init; }
+    public required WriteRun Writes { get; init; }
 
     /// <summary>Whether the write is part of dropping data, so that a full disk admits it like a delete (R34).</summary>
     public bool MayUseReserve { get; init; }
@@ -469,19 +471,7 @@ internal sealed record WriteRequest : ShardRequest
     public ulong LockLease { get; init; }
 
     /// <summary>Whether any value has a time to live, which requires the feature level for expiry.</summary>
-    public bool HasTimeToLive
-    {
-        get
-        {
-            foreach (KeyWrite write in Writes)
-            {
-                if (write.LifeMilliseconds != 0)
-                    return true;
-            }
-
-            return false;
-        }
-    }
+    public bool HasTimeToLive => Writes.Exists(static write => write.LifeMilliseconds != 0);
 
     /// <summary>
     /// Whether this is a committed transaction's decision or resolution, which has an effect only on keys that still have its lock.
@@ -490,15 +480,6 @@ internal sealed record WriteRequest : ShardRequest
 
     /// <summary>Whether this is a resolution, a commit decision or a step of staged writes, which needs no timestamp of its own.</summary>
     public bool EndsLocks => Step == WriteStep.Resolve || EndsCommitted || IsStaging;
-
-    /// <summary>Returns the size of the keys and values in <see cref="Writes"/>.</summary>
-    public long CountBytes()
-    {
-        long bytes = 0;
-        foreach (ref readonly KeyWrite write in Writes.AsSpan())
-            bytes += write.Key.Length + (write.Value?.Length ?? 0);
-        return bytes;
-    }
 
     /// <summary>Whether the request stages or publishes writes.</summary>
     public bool IsStaging => Step is WriteStep.Stage or WriteStep.Publish;
@@ -519,19 +500,6 @@ internal sealed record WriteRequest : ShardRequest
 
     /// <summary>A serializable transaction's scanned ranges.</summary>
     public IReadOnlyList<KeyRange> ReadRanges { get; init; } = [];
-}
-
-/// <summary>One key's new value; a null value deletes.</summary>
-internal readonly record struct KeyWrite(ReadOnlyMemory<byte> Key, ReadOnlyMemory<byte>? Value)
-{
-    /// <summary>The value's time to live, counted from the commit (R27), or 0 if it never expires.</summary>
-    public long LifeMilliseconds { get; init; }
-
-    /// <summary>
-    /// Returns the key as an array that must not be changed: the backing array if the key fills it, and otherwise a copy.
-    /// </summary>
-    public byte[] KeyArray() =>
-        MemoryMarshal.TryGetArray(Key, out ArraySegment<byte> own) && own.Array?.Length == own.Count ? own.Array : Key.ToArray();
 }
 
 /// <summary>The result code of a shard request. The numbers are on the wire.</summary>

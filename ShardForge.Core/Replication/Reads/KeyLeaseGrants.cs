@@ -63,8 +63,8 @@ internal sealed class KeyLeaseGrants(ReplicaCore core, PointReads reads) : Repli
     }
 
     /// <summary>Whether a registered write changes the leased key while a node may hold a lease on it.</summary>
-    public bool MustRevokeFor(RegisteredWrite write) => _holders is not null && write.KeyHashes.AsSpan().Contains(_keyHash)
-        && write.Request.Step is WriteStep.Commit or WriteStep.Prewrite && FindLive(write.Leader).Length > 0;
+    public bool MustRevokeFor(RegisteredWrite write) => _holders is not null && write.Request.Step is WriteStep.Commit or WriteStep.Prewrite
+        && write.KeyHashes.AsSpan().Contains(_keyHash) && FindLive(write.Leader).Length > 0;
 
     /// <summary>Completes when no node uses a lease any more. The write must be registered, so that none is granted meanwhile.</summary>
     public Task RevokeAsync(RegisteredWrite write, CancellationToken cancellationToken) =>

@@ -33,7 +33,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
             return GetAfterWaitAsync(request, epoch, cancellationToken);
         if (CheckKey(shape, epoch, request.Key.Span) is { } refusal)
             return new(refusal);
-        if (!leader.IsIdle && IsRegistered(leader, KeyComparer.Hash(request.Key.Span)))
+        if (!leader.IsIdle && IsRegistered(leader, request.Key.Span))
             return GetAfterWaitAsync(request, epoch, cancellationToken);
         return !TryReadNewest(shape, request.Key.Span, request.Decided, out ShardResponse response, out Timestamp expiry)
             ? GetAfterWaitAsync(request, epoch, cancellationToken)
@@ -242,7 +242,7 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
     // The leader state is null for a read at a closed timestamp, which no registered write can affect.
     private bool IsSettled(LeaderState? leader, ShardShape shape, ReadOnlySpan<byte> key, Epoch epoch, Timestamp readAt) =>
         MayRead(shape, key, epoch)
-        && (leader is null || leader.IsIdle || !IsRegistered(leader, KeyComparer.Hash(key)))
+        && (leader is null || leader.IsIdle || !IsRegistered(leader, key))
         && !MayMeetLock(key, readAt);
 
     private bool MayMeetLock(ReadOnlySpan<byte> key, Timestamp readAt) =>
@@ -477,13 +477,13 @@ internal sealed class PointReads(ReplicaCore core, ReplicaLocks locks, CommitHin
         }
     }
 
-    /// <summary>Whether any write is registered on the key with this hash.</summary>
-    public bool IsRegistered(LeaderState leader, ulong keyHash)
+    /// <summary>Whether any write is registered on a key.</summary>
+    public bool IsRegistered(LeaderState leader, ReadOnlySpan<byte> key)
     {
-        if (!leader.MayBeRegistered(keyHash))
+        if (!leader.MayBeRegistered(KeyComparer.Hash(key)))
             return false;
         lock (Core.Gate)
-            return leader.IsRegisteredLocked(keyHash);
+            return leader.IsRegisteredLocked(key);
     }
 
     // Returns the response that a lock on the key dictates, or null if `version` is the result.

@@ -88,7 +88,7 @@ internal sealed class TableLeaseGrants(ReplicaCore core, ReplicaLocks locks) : R
         }
 
         return Array.FindAll(leases, lease =>
-            (lease.Rows is { } rows ? LeaderState.Meets(write, rows) : !holders.IsAlone) && TimeLeft(lease) > TimeSpan.Zero);
+            (lease.Rows is { } rows ? write.Meets(rows) : !holders.IsAlone) && TimeLeft(lease) > TimeSpan.Zero);
     }
 
     private async Task RevokeAsync(LeaderState leader, TableLease lease, CancellationToken cancellationToken)

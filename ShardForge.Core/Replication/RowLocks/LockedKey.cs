@@ -121,7 +121,15 @@ internal sealed class RowLockOwner(OperationId id)
     /// <summary>The number of new keys that the owner holds without a grant.</summary>
     public int NewKeyCount { get; set; }
 
-    public bool HasLocks => Grants.Count > 0 || NewKeyCount > 0;
+    public HashSet<LockRun>? Runs { get; set; }
+
+    /// <summary>The number of keys that the owner holds in its runs.</summary>
+    public int RunKeyCount { get; set; }
+
+    /// <summary>The number of new keys among those.</summary>
+    public int NewRunKeyCount { get; set; }
+
+    public bool HasLocks => Grants.Count > 0 || NewKeyCount > 0 || RunKeyCount > 0;
 
     /// <summary>The grants that stand for staged writes, each with its level without them and the write's sequence number.</summary>
     public List<(RowLockGrant Grant, RowLockLevel Without, ulong Sequence)>? Imposed { get; set; }

@@ -19,7 +19,7 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
     /// <summary>Whether a write has to wait for <see cref="PrepareWriteAsync"/> before it can be checked against the locks.</summary>
     public bool IsUnknownFor(WriteRequest write) =>
         write is { Start: not null, Step: WriteStep.Commit or WriteStep.Prewrite or WriteStep.Stage }
-        && Array.Exists(write.Writes, static each => NamespaceKey.NamespaceOf(each.Key.Span) == KeyNamespace.Tables)
+        && write.Writes.Exists(static each => NamespaceKey.NamespaceOf(each.Key) == KeyNamespace.Tables)
         && Core.Leader is { } leader && !(leader.RowLocks is { Recovery.IsCompleted: true } table && table.IsOf(Core.Shape));
 
     /// <returns>Null once the lock table is rebuilt, or a refusal if the write cannot proceed.</returns>
@@ -308,13 +308,15 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
     {
         ReadWaiter? waiter = null;
         bool isRun = blocked is null && results.Length >= RunKeysMin;
+        KeyRange? bounds = isRun && !leader.IsIdle ? BoundsOf(request.Items) : null;
         lock (Core.Gate)
         {
             if (leader.IsLost)
                 return Task.FromResult(false);
             if (isRun)
                 leader.HighestRead = Timestamp.Later(leader.HighestRead, at);
-            for (int i = blocked ?? 0; i <= (blocked ?? results.Length - 1) && !(isRun && leader.IsIdle); i++)
+            bool isClear = isRun && (leader.IsIdle || (bounds is { } range && !leader.IsRegisteredLocked(range)));
+            for (int i = blocked ?? 0; i <= (blocked ?? results.Length - 1) && !isClear; i++)
             {
                 if (blocked is null && results[i].IsBlocked)
                     continue;
@@ -325,6 +327,20 @@ internal sealed class RowLockService(ReplicaCore core, PointReads reads, StagedR
         }
 
         return waiter?.Task ?? Task.FromResult(true);
+    }
+
+    private static KeyRange BoundsOf(IReadOnlyList<RowLockItem> items)
+    {
+        (byte[] lowest, byte[] highest) = (items[0].Key, items[0].Key);
+        for (int i = 1; i < items.Count; i++)
+        {
+            if (items[i].Key is var key && key.AsSpan().SequenceCompareTo(highest) > 0)
+                highest = key;
+            else if (key.AsSpan().SequenceCompareTo(lowest) < 0)
+                lowest = key;
+        }
+
+        return KeyRange.Between(lowest, (byte[])[.. highest, 0]);
     }
 
     /// <summary>Returns the heads of the indexes that have nothing between the lowest and the highest new key of a request.</summary>

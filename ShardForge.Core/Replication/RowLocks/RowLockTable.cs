@@ -7,14 +7,15 @@ namespace ShardForge.Replication.RowLocks;
 /// <remarks>
 /// The order of grants is PostgreSQL's. A request that no holder conflicts with is granted at once, even past those that wait. The others
 /// are served in order of arrival, except that a holder who wants a stronger mode does not queue behind anybody.
-/// <para>Nobody else asks for most new keys. Such a key therefore only points to its owner, and gets a <see cref="LockedKey"/> with a grant
-/// and a queue when a second request comes to it (<see cref="FindLocked"/>).</para>
+/// <para>Nobody else asks for most new keys, or for most rows of a large statement. So ascending keys stay together as a
+/// <see cref="LockRun"/>, and any other new key only points to its owner. A key gets a <see cref="LockedKey"/> with a grant and a queue when
+/// a second request comes to it (<see cref="FindLocked"/>).</para>
 /// <para>There is no timer. If a request conflicts with a holder that has been silent for <paramref name="ownerLife"/>, the nodes are
 /// asked whether it is still open (R102).</para>
 /// </remarks>
 internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, TimeSpan ownerLife, TaskCreationOptions continuations)
 {
-    private const int ListedKeysMax = 4_096, ShortQueue = 8, StandingMax = 8_192;
+    private const int ListedKeysMax = 4_096, ShortQueue = 8, StandingMax = 8_192, RunKeysMin = 32;
 
     private static readonly RowLockLevel s_keyShare = new(RowLockMode.KeyShare);
 
@@ -30,6 +31,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
     // A value is a LockedKey, or the RowLockOwner that holds a new key as its writer.
     private readonly Dictionary<byte[], object> _keys = new(KeyComparer.Instance);
+    private readonly LockRuns _runs = new();
     private readonly Dictionary<OperationId, RowLockOwner> _owners = [];
     private long _sweptAt = timeProvider.GetTimestamp();
     private long _lastGrant, _lowerCount;
@@ -74,10 +76,18 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             owner.Start = request.Start;
             owner.LastLockNumber = Math.Max(owner.LastLockNumber, request.Number);
             TrimNewKeysLocked(owner);
-            for (int i = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
+            for (int i = 0, runEnd = 0; i < results.Length && request.Number >= owner.NumberMin && !_isLost; i++)
             {
+                if (i >= runEnd && request.Step == RowLockStep.Try && TryLockRunLocked(request.Items, i, owner, out runEnd))
+                {
+                    results.AsSpan(i..runEnd).Fill(new RowLockResult(RowLockOutcome.Postponed));
+                    i = runEnd - 1;
+                    continue;
+                }
+
                 RowLockItem item = request.Items[i];
-                if (item.Level == RowLockLevel.Writer && request.Step != RowLockStep.Peek && _keys.TryAdd(item.Key, owner))
+                if (item.Level == RowLockLevel.Writer && request.Step != RowLockStep.Peek && _runs.Find(item.Key, out _) is null
+                    && _keys.TryAdd(item.Key, owner))
                 {
                     (owner.NewKeys ??= new(results.Length)).Add(item.Key);
                     owner.NewKeyCount++;
@@ -102,9 +112,36 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                     GrantLocked(FindOrAddLocked(item.Key), owner, item.Level);
             }
 
-            Volatile.Write(ref _count, _keys.Count);
+            Volatile.Write(ref _count, CountLocked);
             ForgetIfIdleLocked(owner);
         }
+    }
+
+    // Finds the end of the ascending keys of one level that begin at a position, and locks them if they are many and all free.
+    private bool TryLockRunLocked(IReadOnlyList<RowLockItem> items, int first, RowLockOwner owner, out int end)
+    {
+        end = items.Count;
+        if (end - first < RunKeysMin)
+            return false;
+        RowLockItem last = items[first];
+        for (end = first + 1; end < items.Count && items[end] is var next && next.Level == last.Level
+            && next.Key.AsSpan().SequenceCompareTo(last.Key) > 0; end++)
+        {
+            last = next;
+        }
+
+        if (end - first < RunKeysMin || last.Level.IsNone || !_runs.HasRoom(items[first].Key, last.Key))
+            return false;
+        LockRun.Member[] keys = new LockRun.Member[end - first];
+        for (int i = 0; i < keys.Length; i++)
+        {
+            keys[i] = new(items[first + i].Key, IsHeld: true, IsCommitting: false);
+            if (_keys.Count > 0 && _keys.ContainsKey(keys[i].Key))
+                return false;
+        }
+
+        _runs.Add(new LockRun(owner, last.Level, keys));
+        return true;
     }
 
     /// <summary>Returns the keys under the request's prefix that SKIP LOCKED passes, or null if the shard has too many locks.</summary>
@@ -114,16 +151,22 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         long now = timeProvider.GetTimestamp();
         lock (_gate)
         {
-            if (_keys.Count - StandingCount > ListedKeysMax)
+            if (CountLocked - StandingCount > ListedKeysMax)
                 return null;
-            return [.. _keys.Where(each => each.Key.AsSpan().StartsWith(request.ListedPrefix) && FindBlocker(each.Value) is { } blocker
+            return [.. _keys.Concat(_runs.All.Select(static each => new KeyValuePair<byte[], object>(each.Key, each.Run)))
+                .Where(each => each.Key.AsSpan().StartsWith(request.ListedPrefix) && FindBlocker(each.Value) is { } blocker
                 && blocker != _standing && !IsSilent(blocker, now)).Select(static each => each.Key)];
         }
 
-        RowLockOwner? FindBlocker(object held) => held is RowLockOwner writer
-            ? (writer.Id != request.Transaction && level.ConflictsWith(RowLockLevel.Writer) ? writer : null)
-            : ((LockedKey)held).FindConflict(request.Transaction, level) is { } conflict
-                && !(level.Mode == RowLockMode.KeyShare && conflict.Level.FollowsUpdate) ? conflict.Owner : null;
+        RowLockOwner? FindBlocker(object held) => held switch
+        {
+            RowLockOwner writer => IfBlocking(writer, RowLockLevel.Writer),
+            LockRun run => IfBlocking(run.Owner, run.Level),
+            _ => ((LockedKey)held).FindConflict(request.Transaction, level) is { } grant ? IfBlocking(grant.Owner, grant.Level) : null,
+        };
+
+        RowLockOwner? IfBlocking(RowLockOwner holder, RowLockLevel held) => holder.Id != request.Transaction && level.ConflictsWith(held)
+            && !(level.Mode == RowLockMode.KeyShare && held.FollowsUpdate) ? holder : null;
     }
 
     /// <summary>Joins the queue of a key, or finds the position that the transaction has there.</summary>
@@ -225,7 +268,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     }
 
     /// <summary>Releases the locks of keys that a transaction has staged, except those that somebody is waiting for.</summary>
-    public void Yield(OperationId transaction, IEnumerable<KeyWrite> staged, Func<KeyWrite, ulong> sequenceOf)
+    public void Yield(OperationId transaction, WriteRun staged, Func<PackedWrite, bool> keepsLock, Func<PackedWrite, ulong> sequenceOf)
     {
         List<TaskCompletionSource>? woken = null;
         lock (_gate)
@@ -233,9 +276,16 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             if (!_owners.TryGetValue(transaction, out RowLockOwner? owner))
                 return;
             Dictionary<byte[], object>.AlternateLookup<ReadOnlySpan<byte>> keys = _keys.GetAlternateLookup<ReadOnlySpan<byte>>();
-            foreach (KeyWrite write in staged)
+            for (int i = 0; i < staged.Length && owner.HasLocks; i++)
             {
-                if (keys.TryGetValue(write.Key.Span, out object? held) && held == owner && keys.Remove(write.Key.Span))
+                PackedWrite write = staged.Read(i);
+                if (keepsLock(write))
+                    continue;
+                if (_runs.Find(write.Key, out int at) is { } run && run.Owner == owner)
+                    _runs.Remove(run, at);
+                if (owner is { NewKeyCount: 0, Grants: [] })
+                    continue;
+                if (keys.TryGetValue(write.Key, out object? held) && held == owner && keys.Remove(write.Key))
                     owner.NewKeyCount--;
                 if (held is not LockedKey locked || locked.FindGrant(transaction) is not { } grant)
                     continue;
@@ -246,7 +296,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             }
             owner.Grants.RemoveAll(static grant => grant.Level.IsNone);
             TrimNewKeysLocked(owner);
-            Volatile.Write(ref _count, _keys.Count);
+            Volatile.Write(ref _count, CountLocked);
         }
         Wake(woken);
     }
@@ -283,12 +333,13 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         lock (_gate)
         {
             RowLockOwner? owner = _owners.GetValueOrDefault(prewrite.Id);
-            int left = owner is null ? 0 : owner.NewKeyCount + owner.Grants.Count(static grant => !grant.Level.IsNone);
+            int left = owner is null ? 0 : owner.NewKeyCount + owner.RunKeyCount + owner.Grants.Count(static grant => !grant.Level.IsNone);
             for (int i = 0; i < prewrite.Writes.Length && left > 0; i++)
             {
-                if (_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(prewrite.Writes[i].Key.Span, out object? held)
-                    && (held == owner || (held is LockedKey key && key.FindGrant(prewrite.Id) is { } grant
-                        && (key.Waiters is [_, ..] || grant.Level.Mode == RowLockMode.None))))
+                if (_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(prewrite.Writes.KeyAt(i), out object? held)
+                    ? held == owner || (held is LockedKey key && key.FindGrant(prewrite.Id) is { } grant
+                        && (key.Waiters is [_, ..] || grant.Level.Mode == RowLockMode.None))
+                    : _runs.Find(prewrite.Writes.KeyAt(i), out _) is { Level.Mode: RowLockMode.None } run && run.Owner == owner)
                 {
                     left--;
                 }
@@ -311,7 +362,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         {
             foreach ((byte[] key, RowLockLevel level, _) in HasOthersLocked(request.Transaction) ? request.Items : [])
             {
-                if (level == RowLockLevel.Writer && _keys.GetValueOrDefault(key) is LockedKey locked
+                if (level == RowLockLevel.Writer && FindLocked(key) is { } locked
                     && locked.FindConflict(request.Transaction, new(RowLockMode.Share)) is { Level.Writes: false } grant)
                 {
                     (holders ??= []).Add(grant.Owner.Id);
@@ -357,7 +408,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         lock (_gate)
         {
             if (!_recall.IsCompleted || (_recalledAt is { } at && timeProvider.GetElapsedTime(at) < s_standingPause)
-                || _keys.GetValueOrDefault(key) is not LockedKey locked || locked.FindGrant(transaction)?.Level != s_keyShare
+                || FindLocked(key) is not { } locked || locked.FindGrant(transaction)?.Level != s_keyShare
                 || locked.Waiters is [_, ..] || (StandingCount >= StandingMax && locked.FindGrant(_standing.Id) is null))
             {
                 return false;
@@ -440,6 +491,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             woken = [.. _owners.Values.Select(static owner => owner.Waiter?.Woken).OfType<TaskCompletionSource>()];
             _owners.Clear();
             _keys.Clear();
+            _runs.Clear();
         }
 
         Wake(woken);
@@ -462,7 +514,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             {
                 LockedKey locked => locked.FindGrant(transaction)?.Level ?? default,
                 RowLockOwner writer when writer.Id == transaction => RowLockLevel.Writer,
-                _ => default,
+                _ => _runs.Find(key, out _) is { } run && run.Owner.Id == transaction ? run.Level : default,
             };
         }
     }
@@ -471,7 +523,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     public bool HasOnlyNewKeysOf(OperationId writer)
     {
         lock (_gate)
-            return _owners.GetValueOrDefault(writer)?.NewKeyCount == _keys.Count;
+            return _owners.TryGetValue(writer, out RowLockOwner? owner) && owner.NewKeyCount + owner.NewRunKeyCount == CountLocked;
     }
 
     /// <summary>
@@ -482,7 +534,13 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     {
         lock (_gate)
         {
-            if (!_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out object? held))
+            if (_runs.Find(key, out int at) is { } run)
+            {
+                run.Keys[at].IsCommitting |= run.Owner.Id == writer && run.Level.Allows(RowLockLevel.Writer);
+                return run.Owner.Id == writer ? null : run.Owner.Id;
+            }
+
+            if (_keys.Count == 0 || !_keys.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out object? held))
                 return null;
             if (held is RowLockOwner only)
                 return only.Id == writer ? null : only.Id;
@@ -522,12 +580,14 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
         }
     }
 
+    private int CountLocked => _keys.Count + _runs.KeyCount;
+
     private bool IsBlockedLocked(byte[] key, OperationId owner, RowLockLevel level) => FindLocked(key) is { } locked
         && ((locked.FindGrant(owner)?.Level.Covers(level) != true && locked.FindConflict(owner, level) is not null)
             || (level.Mode == RowLockMode.Share && locked.QueuesShare(owner)));
 
     // A bulk load is often alone in its shard, and then need not look up each key once more for every kind of holder.
-    private bool HasOthersLocked(OperationId own) => _keys.Count > 0 && (_owners.Count > 1 || !_owners.ContainsKey(own));
+    private bool HasOthersLocked(OperationId own) => CountLocked > 0 && (_owners.Count > 1 || !_owners.ContainsKey(own));
 
     private bool IsSilent(RowLockOwner owner, long now) => owner != _standing
         && timeProvider.GetElapsedTime(owner.HeardAt, now) >= ownerLife && IsOpenHere?.Invoke(owner.Id) != true;
@@ -616,15 +676,30 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
             _owners.Remove(owner.Id);
     }
 
-    /// <summary>Returns a key with its holders, or null if it is free. The lock of a new key becomes a grant here.</summary>
+    /// <summary>Returns a key with its holders, or null if it is free. The lock of a new key, or in a run, becomes a grant here.</summary>
     private LockedKey? FindLocked(byte[] key)
     {
-        if (!_keys.TryGetValue(key, out object? held) || held is not RowLockOwner writer)
-            return (LockedKey?)held;
+        if (_keys.TryGetValue(key, out object? held))
+        {
+            if (held is not RowLockOwner writer)
+                return (LockedKey)held;
+            writer.NewKeyCount--;
+            return GrantAloneLocked(key, writer, RowLockLevel.Writer);
+        }
+
+        if (_runs.Find(key, out int at) is not { } run)
+            return null;
+        LockedKey locked = GrantAloneLocked(key, run.Owner, run.Level);
+        locked.First!.IsCommitting = run.Keys[at].IsCommitting;
+        _runs.Remove(run, at);
+        return locked;
+    }
+
+    private LockedKey GrantAloneLocked(byte[] key, RowLockOwner owner, RowLockLevel level)
+    {
         LockedKey locked = new(key);
         _keys[key] = locked;
-        writer.NewKeyCount--;
-        GrantLocked(locked, writer, RowLockLevel.Writer);
+        GrantLocked(locked, owner, level);
         return locked;
     }
 
@@ -649,7 +724,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
     {
         if (FindLocked(key) is not { } locked)
             _keys.Add(key, locked = new LockedKey(key));
-        Volatile.Write(ref _count, _keys.Count);
+        Volatile.Write(ref _count, CountLocked);
         return locked;
     }
 
@@ -675,6 +750,9 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 LowerLocked(grant, default, ref woken);
         }
 
+        foreach (LockRun run in owner.Runs?.ToArray() ?? [])
+            _runs.Remove(run);
+
         // Most listed keys are still the owner's, so the others are put back.
         for (int i = 0; owner.NewKeyCount > 0; i++)
         {
@@ -686,7 +764,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
                 _keys.Add(owner.NewKeys[i], held);
         }
 
-        Volatile.Write(ref _count, _keys.Count);
+        Volatile.Write(ref _count, CountLocked);
         owner.Grants.Clear();
         (owner.Imposed, owner.NewKeys) = (null, null);
         ForgetIfIdleLocked(owner);
@@ -747,7 +825,7 @@ internal sealed class RowLockTable(ShardShape shape, TimeProvider timeProvider, 
 
         if (key is { First: null, Waiters: null or [] })
             _keys.Remove(key.Key);
-        Volatile.Write(ref _count, _keys.Count);
+        Volatile.Write(ref _count, CountLocked);
     }
 
     private static void Wake(List<TaskCompletionSource>? woken) => woken?.ForEach(static each => each.TrySetResult());

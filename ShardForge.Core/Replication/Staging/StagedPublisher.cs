@@ -75,18 +75,18 @@ internal sealed class StagedPublisher(
         long keyCount = 0;
 
         // A step that has succeeded no longer uses its run, so the next one overwrites it.
-        byte[][] block = [[]];
+        EntryBuffer run = new(StepKeysMax);
         job.ShowProgress("keys", () => (Volatile.Read(ref keyCount), null));
         while (FindNext() is { } record)
         {
             ShardShape shape = Core.Shape;
-            if (ReadStep(record, shape, block) is not { } step
+            if (ReadStep(record, shape, run) is not { } step
                 || (await execute(new ShardCall(Shard, shape.Epoch, step), Core.Stopping).ConfigureAwait(false)).Status != ShardStatus.Ok)
             {
                 return false;
             }
 
-            Interlocked.Add(ref keyCount, step.Packed?.Count ?? 0);
+            Interlocked.Add(ref keyCount, step.Writes.Length - 1);
             if (StepsLeft != long.MaxValue)
                 StepsLeft--;
         }
@@ -94,7 +94,7 @@ internal sealed class StagedPublisher(
     }
 
     // Returns the request for the next keys, or null if the engine cannot be read.
-    private WriteRequest? ReadStep(StagedTransaction record, ShardShape shape, byte[][] block)
+    private WriteRequest? ReadStep(StagedTransaction record, ShardShape shape, EntryBuffer run)
     {
         WriteRequest step = new()
         {
@@ -111,28 +111,24 @@ internal sealed class StagedPublisher(
             return null;
         try
         {
-            PackedWrites run = new(block, StepKeysMax);
+            run.Truncate(0);
             using StagedCursor cursor = new(engine.Engine, record, KeyRange.From(record.Ranges[0].Start), reverse: false,
                 new StorageScanOptions { BypassesCache = true });
             bool hasMore = cursor.MoveNext(), hasValues = false;
-            for (int count = 0, used = 0; hasMore && count < StepKeysMax && run.Bytes < StepBytesMax; count++, hasMore = cursor.MoveNext())
+            for (int count = 0, bytes = 0; hasMore && count < StepKeysMax && bytes < StepBytesMax; count++, hasMore = cursor.MoveNext())
             {
                 if (cursor.Write is not { } write || shape.Hides(cursor.Key))
                     continue;
-                int bytes = cursor.Key.Length + write.Stored.Length, end = used + PackedWrites.HeadBytes + bytes;
-                if (block[0].Length < end)
-                    Array.Resize(ref block[0], Math.Max(end, 2 * block[0].Length));
-                PackedWrites.Write(block[0].AsSpan(used), cursor.Key, write.Stored.Span);
-                run.Add(used, bytes);
-                (used, hasValues) = (end, hasValues || !write.Value.IsEmpty);
+                PackedWrite version = new(cursor.Key, write.Value.Span, write.IsDelete, write.LifeMilliseconds);
+                run.Add(version);
+                (bytes, hasValues) = (bytes + version.Bytes, hasValues || !version.Value.IsEmpty);
             }
 
             StagedTransaction rest = hasMore ? record.From(cursor.Key.ToArray())
                 : record with { Phase = StagedPhase.Ended, Round = record.Round + 1 };
             return step with
             {
-                Writes = [StagingRequests.AnchorOf(rest, shape.Slots)],
-                Packed = run.Count > 0 ? run : null,
+                Writes = run.Run.After(StagingRequests.AnchorOf(rest, shape.Slots)),
                 MayUseReserve = !hasValues,
             };
         }

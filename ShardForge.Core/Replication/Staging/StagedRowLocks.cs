@@ -66,9 +66,12 @@ internal sealed class StagedRowLocks(ReplicaCore core, StagedTransactions staged
     public static void Replace(RowLockTable? table, WriteRequest request)
     {
         if (request.Writes.Length > 1 && table?.HasLocks(request.Id) == true)
+            table.Yield(request.Id, request.Writes[1..], StagingRequests.KeepsLock, SequenceOf);
+
+        static ulong SequenceOf(PackedWrite staged)
         {
-            table.Yield(request.Id, request.Writes.Skip(1).Where(static each => !StagingRequests.KeepsLock(each)),
-                static each => StagingRequests.LastOf(each).Sequence);
+            StagingRequests.LastOf(staged, out ulong sequence);
+            return sequence;
         }
     }
 

@@ -11,7 +11,7 @@ internal sealed record StagedUpTo(OperationId Transaction, ulong Sequence);
 /// <remarks><code>
 /// first write    the transaction's anchor in the shard  ─►  its record
 /// other writes   Stage: a key    ─►  | keeps its row lock 1 | the key's writes in their sent form, oldest first |
-/// packed writes  Publish: a key  ─►  its last write, in the stored form
+///                Publish: a key  ─►  its last value, or a delete
 /// </code>
 /// The anchor is never stored. Its latch makes the rounds of one transaction take turns in a shard.
 /// </remarks>
@@ -40,24 +40,23 @@ internal static class StagingRequests
     public static KeyRange OutcomeKeys { get; } = NamespaceKey.Prefix(KeyNamespace.System, "outcome/"u8);
 
     public static StagedTransaction RecordOf(WriteRequest request) =>
-        StagedTransaction.Decode(request.Writes[0].Value.GetValueOrDefault().Span);
+        StagedTransaction.Decode(request.Writes.Read(0).Value);
 
     /// <summary>Whether the transaction needs a key's row lock even if its staged writes are rolled back.</summary>
-    public static bool KeepsLock(in KeyWrite staged) => staged.Value.GetValueOrDefault().Span is [1, ..];
+    public static bool KeepsLock(PackedWrite staged) => staged.Value is [1, ..];
 
     /// <summary>Returns the sent form of a key's writes.</summary>
-    public static ReadOnlyMemory<byte> WritesOf(in KeyWrite staged) =>
-        staged.Value is { Length: > 1 } value && NamespaceKey.NamespaceOf(staged.Key.Span) == KeyNamespace.Tables ? value[1..]
+    public static ReadOnlySpan<byte> WritesOf(PackedWrite staged) =>
+        staged.Value.Length > 1 && NamespaceKey.NamespaceOf(staged.Key) == KeyNamespace.Tables ? staged.Value[1..]
             : throw new InvalidDataException("A staged key has no writes, or is not a key of a table.");
 
-    /// <summary>Returns the last of a key's writes.</summary>
-    public static StagedWrite LastOf(in KeyWrite staged)
+    /// <summary>Returns the stored form of the last of a key's writes.</summary>
+    public static ReadOnlySpan<byte> LastOf(PackedWrite staged, out ulong sequence)
     {
-        ReadOnlyMemory<byte> rest = WritesOf(staged);
-        StagedWrite last;
+        ReadOnlySpan<byte> rest = WritesOf(staged), last;
         do
         {
-            last = StagedWrite.Take(ref rest);
+            last = StagedWrite.Take(ref rest, out sequence);
         }
         while (!rest.IsEmpty);
         return last;

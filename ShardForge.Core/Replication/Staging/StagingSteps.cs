@@ -50,32 +50,21 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
     {
         (WriteRequest request, StagedTransaction record) = (write.Request, write.Staged!);
         WriteEncoder.EndMetLocks(batch, write);
-        for (int i = 0; i < request.Packed?.Count; i++)
-        {
-            if (write.Skipped?[i] == true)
-                continue;
-            KeyWrite each = request.Packed!.WriteAt(i);
-            WriteEncoder.PutVersion(batch, each.Key.Span, new StagedWrite(Sequence: 0, each.Value.GetValueOrDefault()), request);
-        }
-
         byte[] key = [];
         for (int i = 1; i < request.Writes.Length; i++)
         {
-            ref readonly KeyWrite each = ref request.Writes[i];
-            if (key.Length < StagedKey.BytesMax(each.Key.Length))
-                key = new byte[2 * StagedKey.BytesMax(each.Key.Length)];
-            for (ReadOnlyMemory<byte> rest = StagingRequests.WritesOf(each); !rest.IsEmpty;)
-            {
-                StagedWrite staged = StagedWrite.Take(ref rest);
-                batch.Put(key.AsSpan(0, StagedKey.Write(key, record.Id, each.Key.Span, staged.Sequence)), staged.Stored.Span);
-            }
+            PackedWrite each = request.Writes.Read(i);
+            if (request.Step == WriteStep.Stage)
+                PutStaged(batch, record.Id, each, ref key);
+            else if (write.Skipped?[i] != true)
+                WriteEncoder.PutVersion(batch, each, request.CommitAt, request.Id);
         }
 
         if (record.Phase != StagedPhase.Ended)
         {
             if (write.StagedEnd is { } end)
                 batch.DeleteRange(StagedKey.AllOf(record.Id).Start.Span, end);
-            if (request is { Step: WriteStep.Publish, Writes.Length: 1, Packed: null } && record.Phase == StagedPhase.Committed)
+            if (request is { Step: WriteStep.Publish, Writes.Length: 1 } && record.Phase == StagedPhase.Committed)
                 DeleteOutsideRanges(batch, record);
             batch.Put(record.RecordKey(), record.Encode());
             return;
@@ -83,6 +72,17 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
         KeyRange all = StagedKey.AllOf(record.Id);
         batch.DeleteRange(all.Start.Span, all.End.Span);
         batch.Delete(record.RecordKey());
+    }
+
+    private static void PutStaged(StorageBatch batch, OperationId transaction, PackedWrite write, ref byte[] key)
+    {
+        if (key.Length < StagedKey.BytesMax(write.Key.Length))
+            key = new byte[2 * StagedKey.BytesMax(write.Key.Length)];
+        for (ReadOnlySpan<byte> rest = StagingRequests.WritesOf(write); !rest.IsEmpty;)
+        {
+            ReadOnlySpan<byte> stored = StagedWrite.Take(ref rest, out ulong sequence);
+            batch.Put(key.AsSpan(0, StagedKey.Write(key, transaction, write.Key, sequence)), stored);
+        }
     }
 
     // A step without keys follows the erasure of a dropped table. Whatever is outside the record's ranges is published or erased.
@@ -109,19 +109,18 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
         if (known is not null && (known.Phase != StagedPhase.Open || known.Round > told.Round))
             return write.Answer;
 
-        KeyWrite[] keys = write.Request.Writes;
+        (WriteRun keys, Timestamp bound) = (write.Request.Writes, write.Leader.Recent.BoundOfIndexes(write));
         for (int i = 1; i < keys.Length; i++)
         {
-            _ = StagingRequests.LastOf(keys[i]);
+            _ = StagingRequests.LastOf(keys.Read(i), out _);
             if (conflicts.MeetForeignLock(engine, write, i, own: default) is { } locked)
                 return locked;
 
             // A key that the transaction has staged before has been its own since then, although it has no row lock in memory.
-            if ((conflicts.FindPessimisticLock(write, i) ?? conflicts.FindConflict(engine, write, i)) is { } conflict
-                && (known is null || StagedKey.Find(engine, known, keys[i].Key.Span) is null))
-            {
+            ShardResponse? conflict = conflicts.FindPessimisticLock(write, i)
+                ?? (bound > write.Request.StartOf(i) ? conflicts.FindConflict(engine, write, i) : null);
+            if (conflict is not null && (known is null || StagedKey.Find(engine, known, keys.KeyAt(i)) is null))
                 return conflict;
-            }
         }
         write.Staged = told;
         return conflicts.MeetStagedWrites(engine, write);
@@ -167,12 +166,11 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
             return RolledBack(write);
 
         // A later writer of a key has published it first, and has left a higher bound.
-        PackedWrites? run = write.Request.Packed;
-        for (int i = 0; run is not null && i < run.Count; i++)
+        (WriteRun keys, RecentVersions recent) = (write.Request.Writes, write.Leader.Recent);
+        for (int i = recent.BoundOfIndexes(write) > known.Commit ? 1 : keys.Length; i < keys.Length; i++)
         {
-            ReadOnlySpan<byte> key = run.Read(i, out _);
-            if (write.Leader.Recent.Bound(KeyComparer.Hash(key)) > known.Commit && StagedKey.IsPublished(engine, known, key))
-                (write.Skipped ??= new bool[run.Count])[i] = true;
+            if (recent.Bound(KeyComparer.Hash(keys.KeyAt(i))) > known.Commit && StagedKey.IsPublished(engine, known, keys.KeyAt(i)))
+                (write.Skipped ??= new bool[keys.Length])[i] = true;
         }
         if ((!HasRangeTombstones(engine) || told.Round % UndeletedStepsMax == 0)
             && told is { Phase: StagedPhase.Committed, Ranges: [var rest, ..] })
@@ -184,5 +182,5 @@ internal sealed class StagingSteps(ReplicaCore core, ReplicaLocks locks, WriteCo
     }
 
     private ShardResponse RolledBack(RegisteredWrite write) =>
-        Responses.Conflict(write.Request.Writes[0].Key.Span, $"no staged writes of transaction {write.Request.Id} any more");
+        Responses.Conflict(write.Request.Writes.KeyAt(0), $"no staged writes of transaction {write.Request.Id} any more");
 }

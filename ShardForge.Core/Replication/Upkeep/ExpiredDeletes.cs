@@ -59,7 +59,7 @@ internal sealed class ExpiredDeletes(
                     Id = nextId(),
                     KnownTimestamp = now,
                     Start = now,
-                    Writes = Array.ConvertAll(part, static version => new KeyWrite(UserKeyOf(version), null)),
+                    Writes = [.. part.Select(static version => new KeyWrite(UserKeyOf(version), null))],
                     LockedAt = Array.ConvertAll(part, static version => MvccKey.ReadSuffix(version.AsSpan(^MvccKey.SuffixBytes..))),
                 };
                 ShardCall call = new(Shard, shape.Epoch, request);

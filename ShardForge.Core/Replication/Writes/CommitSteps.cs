@@ -80,7 +80,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
     private ShardResponse? LookAtDecision(IStorageEngine engine, RegisteredWrite write)
     {
         WriteRequest request = write.Request;
-        ReadOnlySpan<byte> key = request.Writes[0].Key.Span;
+        ReadOnlySpan<byte> key = request.Writes.KeyAt(0);
         CollectLocks(engine, write);
         if (write.Locks is null || write.Locks[0].IsEmpty)
         {
@@ -108,7 +108,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
     private ShardResponse? LookAtMark(IStorageEngine engine, RegisteredWrite write, ShardShape shape)
     {
         WriteRequest request = write.Request;
-        ReadOnlySpan<byte> key = request.Writes[0].Key.Span;
+        ReadOnlySpan<byte> key = request.Writes.KeyAt(0);
         if (locks.TryGet(key, out HeldLock? held) && held.Lock.Transaction == request.Id)
             return Responses.Written(held.Lock.MinimumCommit, shape.Epoch);
         if (FindOutcome(engine, key, request.Id, request.Age, snapshot: null) is { } decided)
@@ -123,7 +123,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
     private ShardResponse? FindOwnTrace(IStorageEngine engine, RegisteredWrite write, int at, out Timestamp trace)
     {
         WriteRequest request = write.Request;
-        ReadOnlySpan<byte> key = request.Writes[at].Key.Span;
+        ReadOnlySpan<byte> key = request.Writes.KeyAt(at);
         trace = default;
         if (locks.TryGet(key, out HeldLock? held) && held.Lock.Transaction == request.Id && Rules.R14KeepsM)
         {
@@ -138,7 +138,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
     private ShardResponse? FindEndedTrace(IStorageEngine engine, RegisteredWrite write, int at, out Timestamp trace)
     {
         WriteRequest request = write.Request;
-        ReadOnlySpan<byte> key = request.Writes[at].Key.Span;
+        ReadOnlySpan<byte> key = request.Writes.KeyAt(at);
         trace = conflicts.FindOwnVersion(engine, write, at);
         if (!trace.IsZero)
             return null;
@@ -165,7 +165,7 @@ internal sealed class CommitSteps(ReplicaCore core, ReplicaLocks locks, EndedOpe
         using VersionBuffer stored = VersionBuffer.Rent();
         for (int i = 0; i < request.Writes.Length; i++)
         {
-            ReadOnlySpan<byte> key = request.Writes[i].Key.Span;
+            ReadOnlySpan<byte> key = request.Writes.KeyAt(i);
             if (!locks.TryGet(key, out HeldLock? held) || held.Lock.Transaction != request.Id)
                 continue;
             if (!MvccReader.TryReadLock(engine, key, stored, snapshot: null))

@@ -62,9 +62,9 @@ internal sealed class DeferredResolutions : ReplicaPart, IAsyncDisposable
         // nobody may see this decision before it is durable and known to be the first.
         if (request is { Step: WriteStep.Decide, IsRetry: true } && Rules.R15OnlyTheOwnerHints)
             return;
-        foreach (KeyWrite write in request.Writes)
+        for (int i = 0; i < request.Writes.Length; i++)
         {
-            if (!_locks.TryGet(write.Key.Span, out HeldLock? held) || held.Lock.Transaction != request.Id)
+            if (!_locks.TryGet(request.Writes.KeyAt(i), out HeldLock? held) || held.Lock.Transaction != request.Id)
                 continue;
 
             // An explicit transaction can still be aborted until its decision is durable (R16).

@@ -17,7 +17,7 @@ namespace ShardForge.Replication.Writes;
 internal sealed record ResumedWrite(WriteRequest Write, Timestamp ArrivedAt, OperationId Earlier = default) : ShardRequest
 {
     /// <summary>Whether a write has no snapshot, so that no conflict stops it from overwriting a later one.</summary>
-    public static bool IsBlind(WriteRequest write) => write is { Start: null, Packed: null, Step: WriteStep.Commit or WriteStep.Prewrite };
+    public static bool IsBlind(WriteRequest write) => write is { Start: null, IsFill: false, Step: WriteStep.Commit or WriteStep.Prewrite };
 
     /// <summary>Whether a response returns a write to its sender. It names the write itself as the holder of a lock.</summary>
     public static bool IsReturned(WriteRequest write, ShardResponse response) =>
@@ -28,7 +28,7 @@ internal sealed record ResumedWrite(WriteRequest Write, Timestamp ArrivedAt, Ope
     {
         for (int i = 0; i < Write.Writes.Length; i++)
         {
-            ReadOnlySpan<byte> key = Write.Writes[i].Key.Span;
+            ReadOnlySpan<byte> key = Write.Writes.KeyAt(i);
             if ((locks.TryGet(key, out HeldLock? held) && IsLater(held.Lock.Transaction))
                 || (registered.Leader.Recent.Bound(registered.KeyHashes[i]) > ArrivedAt
                     && MvccReader.ReadHeader(engine, key, Timestamp.Max) is var newest && newest.Timestamp > ArrivedAt

@@ -19,8 +19,8 @@ internal sealed class ShardWrites(
     ReplicaCore core, ReplicaLocks locks, WriteEvaluation evaluation, DeferredResolutions lockEnds, Proposals proposals,
     WriteRoom room, KeyLeaseGrants leases, TableLeaseGrants tableLeases) : ReplicaPart(core)
 {
-    // The bytes that a packed key adds to its entry besides key and value: lengths, escapes, timestamp and header.
-    private const int PackedOverheadBytes = 20;
+    // The bytes that a key of a fill adds to its entry besides key and value: lengths, escapes, timestamp and header.
+    private const int FillOverheadBytes = 20;
 
     /// <summary>
     /// Executes a write. The response comes once it is applied here, is certainly not in the log, or has an unknown outcome.
@@ -35,7 +35,7 @@ internal sealed class ShardWrites(
     private async ValueTask<ShardResponse> WriteAsync(
         WriteRequest request, ResumedWrite? resumed, Epoch epoch, CancellationToken cancellationToken)
     {
-        long bytes = CheckWrites(request);
+        long bytes = CheckWrites(request, out bool isSorted);
         RegisteredWrite write;
         ShardShape shape;
         try
@@ -60,8 +60,8 @@ internal sealed class ShardWrites(
             }
 
             AwaitedCommandOutcome awaited = new(Core.Continuations);
-            write = resumed is null ? new RegisteredWrite(request, awaited) { ChargedBytes = bytes, Leader = leader }
-                : new RegisteredWrite(request, awaited) { ChargedBytes = bytes, Leader = leader, IsShared = false };
+            write = resumed is null ? new RegisteredWrite(request, awaited) { ChargedBytes = bytes, Leader = leader, IsSorted = isSorted }
+                : new RegisteredWrite(request, awaited) { ChargedBytes = bytes, Leader = leader, IsSorted = isSorted, IsShared = false };
             if (request.EndsCommitted)
                 await lockEnds.LingerAsync(leader, request).ConfigureAwait(false);
         }
@@ -132,7 +132,8 @@ internal sealed class ShardWrites(
     /// <returns>The write, or null if it is refused or would have to wait.</returns>
     public RegisteredWrite? TryHold(WriteRequest request, AwaitedCommandOutcome awaited, LeaderState leader, ShardShape shape, Epoch epoch)
     {
-        RegisteredWrite write = new(request, awaited) { ChargedBytes = CheckWrites(request), Leader = leader, IsShared = false };
+        long bytes = CheckWrites(request, out bool isSorted);
+        RegisteredWrite write = new(request, awaited) { ChargedBytes = bytes, Leader = leader, IsSorted = isSorted, IsShared = false };
         if (CheckKeys(request, shape, epoch) is not null || TryRegister(write, out bool hasLatches) is not null)
             return null;
         if (hasLatches && !leases.MustRevokeFor(write) && !tableLeases.MustRevokeFor(write))
@@ -175,9 +176,9 @@ internal sealed class ShardWrites(
 
     private ShardResponse? CheckKeys(WriteRequest request, ShardShape shape, Epoch epoch)
     {
-        foreach (ref readonly KeyWrite keyWrite in request.Writes.AsSpan())
+        for (int i = 0; i < (request.IsPrepared ? 1 : request.Writes.Length); i++)
         {
-            if (CheckKey(shape, epoch, keyWrite.Key.Span) is { } wrong)
+            if (CheckKey(shape, epoch, request.Writes.KeyAt(i)) is { } wrong)
                 return wrong;
         }
 
@@ -187,7 +188,7 @@ internal sealed class ShardWrites(
                 return wrong;
         }
 
-        return request.ReadRanges.Count > 0 || request.Packed is not null || request.IsStaging ? CheckRanges(shape, epoch) : null;
+        return request.ReadRanges.Count > 0 || request.IsFill || request.IsStaging ? CheckRanges(shape, epoch) : null;
     }
 
     // A resolution or commit decision needs no oracle timestamp and no horizon check, because it affects only locks that still exist. The
@@ -276,50 +277,30 @@ internal sealed class ShardWrites(
 #endif
 
     // Checks the size limits and returns the bytes to charge. A duplicate key is refused, because the write would wait for its own latch.
-    private long CheckWrites(WriteRequest request)
+    private long CheckWrites(WriteRequest request, out bool isSorted)
     {
-        if (request.Packed is { } packed)
-        {
-            return !request.IsStaging ? packed.Bytes + ((long)packed.Count * PackedOverheadBytes)
-                : packed.Bytes + request.CountBytes() + ((1L + packed.Count) * Proposals.CommandOverheadBytes);
-        }
+        WriteRun writes = request.Writes;
+        isSorted = writes.Length > 1 && (request.IsPrepared || writes[1..].IsAscending());
+        if (request.IsPrepared)
+            return writes.CountBytes() + ((long)writes.Length * (request.IsFill ? FillOverheadBytes : Proposals.CommandOverheadBytes));
 
         Limits limits = Options.Limits;
         long bytes = 0;
-        foreach (KeyWrite write in request.Writes)
+        for (int i = 0; i < writes.Length; i++)
         {
-            int valueBytes = write.Value?.Length ?? 0;
-            limits.CheckKey(write.Key.Span);
-            limits.CheckValue(request.IsStaging ? 0 : valueBytes);      // it has several values, each checked by its sender
-            bytes += write.Key.Length + valueBytes;
+            PackedWrite write = writes.Read(i);
+            limits.CheckKey(write.Key);
+            limits.CheckValue(request.IsStaging ? 0 : write.Value.Length);      // it has several values, each checked by its sender
+            bytes += write.Bytes;
         }
 
         if (bytes > limits.TransactionBytesMax && !request.IsStaging)
             throw new LimitExceededException(nameof(Limits.TransactionBytesMax), limits.TransactionBytesMax, bytes);
-
-        // The anchor of a staging request comes first, but sorts after its keys.
-        if (!AreAscending(request.Writes) && !(request.IsStaging && AreAscending(request.Writes.AsSpan(1))
-            && request.Writes[0].Key.Span.SequenceCompareTo(request.Writes[^1].Key.Span) > 0))
-        {
-            HashSet<ReadOnlyMemory<byte>> keys = new(request.Writes.Length, MemoryKeyComparer.Instance);
-            foreach (KeyWrite write in request.Writes)
-            {
-                if (!keys.Add(write.Key))
-                    throw new ArgumentException("A key comes twice in one write request. Nothing was written.", nameof(request));
-            }
-        }
-
-        return bytes + (request.Writes.Length * Proposals.CommandOverheadBytes);
+        if (isSorted ? writes[1..].Has(writes.KeyAt(0)) : writes.Length > 1 && HasDuplicate(writes))
+            throw new ArgumentException("A key comes twice in one write request. Nothing was written.", nameof(request));
+        return bytes + (writes.Length * Proposals.CommandOverheadBytes);
     }
 
-    private static bool AreAscending(ReadOnlySpan<KeyWrite> writes)
-    {
-        for (int i = 1; i < writes.Length; i++)
-        {
-            if (writes[i - 1].Key.Span.SequenceCompareTo(writes[i].Key.Span) >= 0)
-                return false;
-        }
-
-        return true;
-    }
+    private static bool HasDuplicate(WriteRun writes) =>
+        writes.Select(static write => write.Key).ToHashSet(MemoryKeyComparer.Instance).Count < writes.Length;
 }

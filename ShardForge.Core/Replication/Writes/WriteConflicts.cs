@@ -18,7 +18,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
     public ShardResponse? MeetForeignLock(IStorageEngine engine, RegisteredWrite write, int at, OperationId own)
     {
         WriteRequest request = write.Request;
-        ReadOnlySpan<byte> key = request.Writes[at].Key.Span;
+        ReadOnlySpan<byte> key = request.Writes.KeyAt(at);
         if (!locks.TryGet(key, out HeldLock? held) || held.Lock.Transaction == own)
             return null;
         if (held.ResolvedAt is { IsZero: false } commit && held.Lock.Transaction != request.Id && Options.Linger > TimeSpan.Zero)
@@ -49,11 +49,11 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
         foreach (StagedTransaction other in locks.Staged.All)
         {
             // Blind writes go only to ranges that no other transaction can commit to.
-            if (other.Id == request.Id || request.Packed is not null || (request.Start is null && other.Phase == StagedPhase.Open))
+            if (other.Id == request.Id || request.IsFill || (request.Start is null && other.Phase == StagedPhase.Open))
                 continue;
             for (int at = 0; at < request.Writes.Length; at++)
             {
-                ReadOnlySpan<byte> key = request.Writes[at].Key.Span;
+                ReadOnlySpan<byte> key = request.Writes.KeyAt(at);
                 if (write.Skipped?[at] == true || StagedKey.Find(engine, other, key) is not { } staged
                     || StagedKey.IsPublished(engine, other, key))
                     continue;
@@ -76,7 +76,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
     public ShardResponse? FindPessimisticLock(RegisteredWrite write, int at)
     {
         WriteRequest request = write.Request;
-        ReadOnlySpan<byte> key = request.Writes[at].Key.Span;
+        ReadOnlySpan<byte> key = request.Writes.KeyAt(at);
         if (request.Start is not null && !write.PassesRowLocks && write.Leader.RowLocks is { Count: > 0 } rows)
         {
             // A load is often alone in its shard, and then looks up no more of its keys. The first may be an anchor.
@@ -101,7 +101,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
         Timestamp above = request.StartOf(at) is { } start && start > request.KnownTimestamp && start <= Timestamps.LastKnown
             ? start.Previous : request.KnownTimestamp;
         return write.Leader.Recent.Bound(write.KeyHashes[at]) > above
-            ? MvccReader.FindOperation(engine, request.Writes[at].Key.Span, request.Id, above) : default;
+            ? MvccReader.FindOperation(engine, request.Writes.KeyAt(at), request.Id, above) : default;
     }
 
     // First committer wins: a version above the transaction's start is a conflict (R12).
@@ -113,7 +113,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
             return null;
         }
 
-        ReadOnlySpan<byte> key = write.Request.Writes[at].Key.Span;
+        ReadOnlySpan<byte> key = write.Request.Writes.KeyAt(at);
         Timestamp newest = MvccReader.ReadHeader(engine, key, Timestamp.Max).Timestamp;
 
         // A version that was read from a lagging replica may have been deleted since, and its tombstone collected (R93).
@@ -168,7 +168,7 @@ internal sealed class WriteConflicts(ReplicaCore core, ReplicaLocks locks, Commi
         if (hints.FindDecided(met.Transaction, []) is { IsCommitted: false })
             return null;
         return Responses.Conflict(
-            request.Writes[at].Key.Span,
+            request.Writes.KeyAt(at),
             $"been refused because of a lock of transaction {met.Transaction}, which commits above the transaction's start at {start}");
     }
 }

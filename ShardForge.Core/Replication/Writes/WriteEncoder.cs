@@ -14,26 +14,22 @@ internal static class WriteEncoder
     /// <summary>Writes the versions of a single-shard commit at its commit timestamp.</summary>
     public static void WriteVersions(StorageBatch batch, RegisteredWrite write)
     {
-        if (write.Request.Packed is { } packed)
+        if (write.Request.IsFill)
         {
-            PutPacked(batch, packed, write.CommitTimestamp);
+            PutFill(batch, write.Request.Writes, write.CommitTimestamp);
             return;
         }
 
         if (write.ChangedValue is { } changed)
         {
             PutVersion(
-                batch, write.Request.Writes[0].Key.Span, write.CommitTimestamp, write.Request.Id, changed, isDelete: false,
+                batch, write.Request.Writes.KeyAt(0), write.CommitTimestamp, write.Request.Id, changed, isDelete: false,
                 write.FoundExpiry);
             return;
         }
 
-        foreach (KeyWrite keyWrite in write.Request.Writes)
-        {
-            PutVersion(batch, keyWrite.Key.Span, write.CommitTimestamp, write.Request.Id,
-                keyWrite.Value is { } value ? value.Span : default, keyWrite.Value is null,
-                VersionHeader.ExpiryAfter(write.CommitTimestamp, keyWrite.LifeMilliseconds));
-        }
+        for (int i = 0; i < write.Request.Writes.Length; i++)
+            PutVersion(batch, write.Request.Writes.Read(i), write.CommitTimestamp, write.Request.Id);
     }
 
     /// <summary>Writes one step of a cross-shard commit: prewrite locks, the decision, a resolution or a rollback mark.</summary>
@@ -61,19 +57,19 @@ internal static class WriteEncoder
         }
     }
 
-    /// <summary>Writes the version that a step of publishing makes of a staged write.</summary>
-    public static void PutVersion(StorageBatch batch, ReadOnlySpan<byte> key, StagedWrite write, WriteRequest step) => PutVersion(
-        batch, key, step.CommitAt, step.Id, write.Value.Span, write.IsDelete,
-        VersionHeader.ExpiryAfter(step.CommitAt, write.LifeMilliseconds));
+    public static void PutVersion(StorageBatch batch, in PackedWrite write, Timestamp commit, OperationId id) =>
+        PutVersion(batch, write.Key, commit, id, write.Value, write.IsDelete, VersionHeader.ExpiryAfter(commit, write.LifeMilliseconds));
 
-    // A packed write is never retried, so its versions need no operation id.
+    // A fill is never retried, so its versions need no operation id.
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    private static void PutPacked(StorageBatch batch, PackedWrites packed, Timestamp commit)
+    private static void PutFill(StorageBatch batch, WriteRun writes, Timestamp commit)
     {
         Span<byte> stack = stackalloc byte[StackKeyBytes];
-        for (int i = 0; i < packed.Count; i++)
+        for (int i = 0; i < writes.Length; i++)
         {
-            ReadOnlySpan<byte> key = packed.Read(i, out ReadOnlySpan<byte> value);
+            PackedWrite write = writes.Read(i);
+            Invariant.Check(!write.IsDelete && write.LifeMilliseconds == 0);
+            ReadOnlySpan<byte> key = write.Key, value = write.Value;
             Span<byte> engineKey = Room(stack, MvccKey.BytesMax(key.Length));
             Span<byte> version = batch.PutBlank(engineKey[..MvccKey.WriteVersion(engineKey, key, commit)], 1 + value.Length);
             version[0] = VersionHeader.Bare;
@@ -89,7 +85,7 @@ internal static class WriteEncoder
         {
             if (write.Skipped is { } skipped && skipped[i])
                 continue;
-            KeyWrite keyWrite = write.Request.Writes[i];
+            PackedWrite keyWrite = write.Request.Writes.Read(i);
 
             // A committed transaction's lock on this key becomes a version, and the new lock overwrites it.
             PutMetVersion(batch, write, i);
@@ -99,14 +95,14 @@ internal static class WriteEncoder
                 Transaction = write.Request.Id,
                 Start = write.Request.Age,
                 Primary = spec.Primary,
-                Others = keyWrite.Key.Span.SequenceEqual(spec.Primary) ? KeyList.Encode(spec.SecondaryKeys) : KeyList.None,
+                Others = keyWrite.Key.SequenceEqual(spec.Primary) ? KeyList.Encode(spec.SecondaryKeys) : KeyList.None,
                 IsExplicit = spec.IsExplicit,
-                IsDelete = keyWrite.Value is null,
-                Value = keyWrite.Value.GetValueOrDefault().Span,
+                IsDelete = keyWrite.IsDelete,
+                Value = keyWrite.Value,
                 LifeMilliseconds = keyWrite.LifeMilliseconds,
             };
             Span<byte> engineKey = Room(stack, MvccKey.BytesMax(keyWrite.Key.Length));
-            record.Write(batch.PutBlank(engineKey[..MvccKey.WriteLock(engineKey, keyWrite.Key.Span)], record.Bytes));
+            record.Write(batch.PutBlank(engineKey[..MvccKey.WriteLock(engineKey, keyWrite.Key)], record.Bytes));
         }
     }
 
@@ -118,7 +114,7 @@ internal static class WriteEncoder
         for (int i = 0; i < write.Request.Writes.Length; i++)
         {
             if (PutMetVersion(batch, write, i))
-                DeleteLock(batch, write.Request.Writes[i].Key.Span);
+                DeleteLock(batch, write.Request.Writes.KeyAt(i));
         }
     }
 
@@ -129,7 +125,7 @@ internal static class WriteEncoder
             return false;
         Invariant.Require((commit < write.CommitTimestamp || write.Request.IsStaging) && commit >= met.MinimumCommit);
         PutVersion(
-            batch, write.Request.Writes[key].Key.Span, commit, met.Transaction, met.Value, met.Value is null,
+            batch, write.Request.Writes.KeyAt(key), commit, met.Transaction, met.Value, met.Value is null,
             VersionHeader.ExpiryAfter(commit, met.LifeMilliseconds));
         return true;
     }
@@ -140,7 +136,7 @@ internal static class WriteEncoder
         if (write.Locks is not { } locks)
             return;
         Timestamp commit = write.Request.CommitAt;
-        KeyWrite[] keys = write.Request.Writes;
+        WriteRun keys = write.Request.Writes;
 
         // Write all versions and then delete all locks: an engine inserts adjacent keys faster than keys that alternate between two spaces.
         for (int i = 0; i < locks.Length && !commit.IsZero; i++)
@@ -150,13 +146,13 @@ internal static class WriteEncoder
             LockView held = LockView.Read(locks[i].Span);
             Invariant.Require(held.Transaction == write.Request.Id);
             Timestamp expiry = VersionHeader.ExpiryAfter(commit, held.LifeMilliseconds);
-            PutVersion(batch, keys[i].Key.Span, commit, held.Transaction, held.Value, held.IsDelete, expiry);
+            PutVersion(batch, keys.KeyAt(i), commit, held.Transaction, held.Value, held.IsDelete, expiry);
         }
 
         for (int i = 0; i < locks.Length; i++)
         {
             if (!locks[i].IsEmpty)
-                DeleteLock(batch, keys[i].Key.Span);
+                DeleteLock(batch, keys.KeyAt(i));
         }
     }
 
@@ -169,7 +165,7 @@ internal static class WriteEncoder
     private static void PutOperation(
         StorageBatch batch, WriteRequest request, OperationRecordKind kind, OperationRecord record, ReadOnlySpan<byte> others)
     {
-        ReadOnlySpan<byte> key = request.Writes[0].Key.Span;
+        ReadOnlySpan<byte> key = request.Writes.KeyAt(0);
         Span<byte> engineKey = Room(stackalloc byte[StackKeyBytes], MvccKey.OperationBytesMax(key.Length));
         int keyBytes = MvccKey.WriteOperation(engineKey, key, kind, request.Id);
         Span<byte> bytes = batch.PutBlank(engineKey[..keyBytes], OperationRecord.BytesWith(others));

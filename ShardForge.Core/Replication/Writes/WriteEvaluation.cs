@@ -82,7 +82,7 @@ internal sealed class WriteEvaluation(
                 {
                     case FixOutcome.Refused:
                         return refused;
-                    case FixOutcome.NeedsNewest when request.Writes.Length < ManyKeys || round >= NewerTimestampsMax:
+                    case FixOutcome.NeedsNewest when write.KeyHashes.Length < ManyKeys || round >= NewerTimestampsMax:
                         newest = NewestVersion(engine.Engine, write);
                         knowsNewest = true;
                         break;
@@ -122,7 +122,7 @@ internal sealed class WriteEvaluation(
     {
         needsLease = false;
         WriteRequest request = write.Request;
-        ReadOnlySpan<byte> primary = request.Writes[0].Key.Span;
+        ReadOnlySpan<byte> primary = request.Writes.KeyAt(0);
         if (Rules.R22FindsOwnTraces)
         {
             // All keys of the request are in one entry, so checking the first is enough.
@@ -204,9 +204,9 @@ internal sealed class WriteEvaluation(
         IStorageEngine engine, RegisteredWrite write, ShardShape shape, Timestamp answer, ref bool needsLease)
     {
         WriteRequest request = write.Request;
-        VersionRead found = MvccReader.Read(engine, request.Writes[0].Key.Span, Timestamp.Max);
+        VersionRead found = MvccReader.Read(engine, request.Writes.KeyAt(0), Timestamp.Max);
         byte[]? present = NoteFound(write, found, answer);
-        ReadOnlySpan<byte> operand = request.Writes[0].Value!.Value.Span;
+        ReadOnlySpan<byte> operand = request.Writes.Read(0).Value;
         if (!ValueChanges.TryApply(request.Change, present, operand, Options.Limits.ValueBytesMax, out byte[] changed, out string? why))
         {
             needsLease = true;
@@ -250,7 +250,7 @@ internal sealed class WriteEvaluation(
                 commit = Timestamp.Later(commit, newest.Next);
             }
 
-            if (request.Packed is not null)
+            if (request.IsFill)
                 commit = Timestamp.Later(commit, leader.Recent.BoundOfIndexes(write).Next);
             if (write.Met is { } met)
                 commit = Timestamp.Later(commit, met.Highest.Next);
@@ -336,8 +336,8 @@ internal sealed class WriteEvaluation(
     private static Timestamp NewestVersion(IStorageEngine engine, RegisteredWrite write)
     {
         Timestamp newest = default;
-        foreach (KeyWrite keyWrite in write.Request.Writes)
-            newest = Timestamp.Later(newest, MvccReader.ReadHeader(engine, keyWrite.Key.Span, Timestamp.Max).Timestamp);
+        for (int i = 0; i < write.KeyHashes.Length; i++)
+            newest = Timestamp.Later(newest, MvccReader.ReadHeader(engine, write.Request.Writes.KeyAt(i), Timestamp.Max).Timestamp);
         return newest;
     }
 

@@ -21,8 +21,8 @@ internal sealed class WriteRoom(ReplicaCore core, EngineStall stall, StagedTrans
     private static readonly TimeSpan s_flushWait = TimeSpan.FromSeconds(1);
 
     /// <summary>Whether a request should first await <see cref="PauseAsync"/>.</summary>
-    public bool MustPause(WriteRequest request) => request.Writes.Length + (RunOf(request)?.Count ?? 0) > ManyKeys
-        && Options.Disk is { IsNearlyOut: true } && DeletesUserData(request);
+    public bool MustPause(WriteRequest request) =>
+        request.Writes.Length > ManyKeys && Options.Disk is { IsNearlyOut: true } && DeletesUserData(request);
 
     /// <summary>Gives the flushes time to free the log. Once the log has taken the whole reserve, no flush would fit any more.</summary>
     public static Task PauseAsync(CancellationToken cancellationToken) => Task.Delay(s_flushWait, cancellationToken);
@@ -44,7 +44,7 @@ internal sealed class WriteRoom(ReplicaCore core, EngineStall stall, StagedTrans
 
         // A writer publishes the staged write of its key first (R89), so such a delete would store all those rows once more.
         if (write.Request is { Step: not WriteStep.Publish, Writes.Length: > ManyKeys }
-            && Array.Exists(write.Request.Writes, each => staged.Affect(each.Key.Span, Timestamp.Max)))
+            && write.Request.Writes.Exists(each => staged.Affect(each.Key, Timestamp.Max)))
             return "the rows of a large transaction are not cleaned up yet, so only drop and truncate can free their space";
         return null;
     }
@@ -52,21 +52,8 @@ internal sealed class WriteRoom(ReplicaCore core, EngineStall stall, StagedTrans
     // The requests that end a commit have no values either, and must never be held up.
     private bool DeletesUserData(WriteRequest request) => Options.Disk is { } disk
         && (request.IsStaging ? request.MayUseReserve : request.Step is WriteStep.Commit or WriteStep.Prewrite
-            && Array.TrueForAll(request.Writes, static write => write.Value is not { IsEmpty: false }))
-        && HasUserKey(disk, request);
+            && !request.Writes.Exists(static write => !write.Value.IsEmpty))
+        && HasUserKey(disk, request.Writes);
 
-    // A step of publishing has only its anchor among its writes.
-    private static PackedWrites? RunOf(WriteRequest request) => request.Step == WriteStep.Publish ? request.Packed : null;
-
-    private static bool HasUserKey(IReplicaDisk disk, WriteRequest request)
-    {
-        PackedWrites? run = RunOf(request);
-        for (int i = 0; run is not null && i < run.Count; i++)
-        {
-            if (disk.IsUserData(run.Read(i, out _)))
-                return true;
-        }
-
-        return Array.Exists(request.Writes, write => disk.IsUserData(write.Key.Span));
-    }
+    private static bool HasUserKey(IReplicaDisk disk, WriteRun writes) => writes.Exists(write => disk.IsUserData(write.Key));
 }

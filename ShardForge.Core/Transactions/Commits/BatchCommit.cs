@@ -16,12 +16,12 @@ internal static class BatchCommit
     private static readonly Backoff s_backoff = new(TimeSpan.FromMilliseconds(2), TimeSpan.FromMilliseconds(50));
 
     /// <exception cref="OutcomeUnknownException">The batch may or may not have been committed.</exception>
-    public static ValueTask RunAsync(TransactionContext context, KeyWrite[] writes, TimeSpan limit, CancellationToken cancellationToken) =>
+    public static ValueTask RunAsync(TransactionContext context, WriteRun writes, TimeSpan limit, CancellationToken cancellationToken) =>
         RunAsync(context, writes, limit, isPatient: false, cancellationToken);
 
     /// <summary>Commits the batch. For <paramref name="isPatient"/>, see <see cref="TransactionOptions.IsPatient"/>.</summary>
     public static async ValueTask RunAsync(
-        TransactionContext context, KeyWrite[] writes, TimeSpan limit, bool isPatient, CancellationToken cancellationToken)
+        TransactionContext context, WriteRun writes, TimeSpan limit, bool isPatient, CancellationToken cancellationToken)
     {
         using Deadline deadline = context.StartCallOf(isPatient, limit, cancellationToken);
         try
@@ -61,7 +61,7 @@ internal static class BatchCommit
     }
 
     // `sent` is the single-shard request that was tried before a split and may have been written, or null.
-    private static async ValueTask RunOverShardsAsync(TransactionContext context, WriteRequest? sent, KeyWrite[] writes, bool isPatient,
+    private static async ValueTask RunOverShardsAsync(TransactionContext context, WriteRequest? sent, WriteRun writes, bool isPatient,
         Deadline deadline, CancellationToken cancellationToken)
     {
         OperationId id = sent?.Id ?? context.NextId();

@@ -15,7 +15,7 @@ internal sealed class BulkWrites(TransactionContext context)
 {
     public const int LargePartKeys = 10_000, LargePartBytes = 1024 * 1024;
 
-    private static readonly TimeSpan s_packedWait = TimeSpan.FromSeconds(2);
+    private static readonly TimeSpan s_fillWait = TimeSpan.FromSeconds(2);
 
     private readonly List<Task> _underWay = [];
     private readonly Dictionary<ShardId, Part> _filling = [];
@@ -43,16 +43,17 @@ internal sealed class BulkWrites(TransactionContext context)
         ShardId shard = context.Router.Maps.Current!.Find(write.Key.Span).Shard;
         if (!_filling.TryGetValue(shard, out Part? part))
             _filling.Add(shard, part = new Part());
-        part.Add(write);
-        if (part.Count < PartKeysMax && part.Bytes < PartBytesMax)
+        part.Entries.Add(write);
+        part.Bytes += write.Key.Length + (write.Value?.Length ?? 0);
+        if (part.Entries.Count < PartKeysMax && part.Bytes < PartBytesMax)
             return default;
         _filling.Remove(shard);
         return new ValueTask(StartAsync(part, cancellationToken));
     }
 
-    /// <summary>Adds a complete part whose keys all belong to the given shard, and waits while too many parts are in flight.</summary>
-    public Task AddAsync(PackedWrites packed, ShardRoute route, CancellationToken cancellationToken) =>
-        StartAsync(packed.Count, packed.Bytes, deadline => SendAsync(packed, route, deadline, cancellationToken), cancellationToken);
+    /// <summary>Adds a fill of one shard (R58), and waits while too many parts are in flight.</summary>
+    public Task AddAsync(WriteRun fill, ShardRoute route, CancellationToken cancellationToken) =>
+        StartAsync(fill.Length, fill.CountBytes(), deadline => SendAsync(fill, route, deadline, cancellationToken), cancellationToken);
 
     /// <summary>Sends the remaining writes, and waits until all parts are acknowledged.</summary>
     public async Task FlushAsync(CancellationToken cancellationToken)
@@ -73,7 +74,7 @@ internal sealed class BulkWrites(TransactionContext context)
     }
 
     private Task StartAsync(Part part, CancellationToken cancellationToken) =>
-        StartAsync(part.Count, part.Bytes, deadline => SendAsync(part.TakeWrites(), deadline, cancellationToken), cancellationToken);
+        StartAsync(part.Entries.Count, part.Bytes, deadline => SendAsync(part.Entries.Run, deadline, cancellationToken), cancellationToken);
 
     private async Task StartAsync(int count, long bytes, Func<Deadline, ValueTask> send, CancellationToken cancellationToken)
     {
@@ -96,12 +97,12 @@ internal sealed class BulkWrites(TransactionContext context)
         Interlocked.Add(ref _written, count);
     }
 
-    private ValueTask SendAsync(KeyWrite[] writes, Deadline deadline, CancellationToken cancellationToken) =>
+    private ValueTask SendAsync(WriteRun writes, Deadline deadline, CancellationToken cancellationToken) =>
         BatchCommit.RunAsync(context, writes, deadline.Remaining, IsPatient, cancellationToken);
 
-    // An unacknowledged packed write is repeated as an ordinary batch. That is safe: if the packed write reached the log, it precedes the
-    // batch and has the same values.
-    private async ValueTask SendAsync(PackedWrites packed, ShardRoute route, Deadline deadline, CancellationToken cancellationToken)
+    // An unacknowledged fill is repeated as an ordinary batch. That is safe: if the fill reached the log, it precedes the batch and has the
+    // same values.
+    private async ValueTask SendAsync(WriteRun fill, ShardRoute route, Deadline deadline, CancellationToken cancellationToken)
     {
         if (context.Local?.FindLeader(route.Shard) is { } leader)
         {
@@ -111,43 +112,24 @@ internal sealed class BulkWrites(TransactionContext context)
             {
                 Id = context.NextId(),
                 KnownTimestamp = context.Timestamps.LastKnown,
-                Writes = [packed.WriteAt(0)],
-                Packed = packed,
+                Writes = fill,
+                IsFill = true,
             };
 
             // Bound the wait, because a leader that is cut off never learns the outcome of its entry.
-            using Deadline attempt = context.StartCall(s_packedWait, deadline.Token);
+            using Deadline attempt = context.StartCall(s_fillWait, deadline.Token);
             ShardCall call = new(route.Shard, route.Epoch, request);
             if (await leader.ExecuteAsync(call, attempt.Token).ConfigureAwait(false) is { Status: ShardStatus.Ok })
                 return;
         }
 
-        await SendAsync(packed.Unpack(), deadline, cancellationToken).ConfigureAwait(false);
+        await SendAsync(fill, deadline, cancellationToken).ConfigureAwait(false);
     }
 
     private sealed class Part
     {
-        // Sized for a small part, whose array can then be sent without a copy.
-        private KeyWrite[] _writes = new KeyWrite[1_000];
+        public EntryBuffer Entries { get; } = new(expectedCount: 0, expectedBytes: 1_024);
 
-        public int Count { get; private set; }
-
-        public long Bytes { get; private set; }
-
-        [MethodImpl(MethodImplOptions.AggressiveInlining)]
-        public void Add(in KeyWrite write)
-        {
-            if (Count == _writes.Length)
-                Array.Resize(ref _writes, 2 * Count);
-            _writes[Count++] = write;
-            Bytes += write.Key.Length + (write.Value?.Length ?? 0);
-        }
-
-        /// <summary>Returns all writes of the part. No more may be added afterwards.</summary>
-        public KeyWrite[] TakeWrites()
-        {
-            Array.Resize(ref _writes, Count);
-            return _writes;
-        }
+        public long Bytes { get; set; }
     }
 }

@@ -144,9 +144,9 @@ internal sealed class CommitFinalizer(TransactionContext context, CommitSpec spe
 
     private bool IsContended(CommitPart part)
     {
-        foreach (KeyWrite write in part.Writes)
+        for (int i = 0; i < part.Writes.Length; i++)
         {
-            if (context.Contended.Contains(ContendedKeys.HashOf(write.Key.Span)))
+            if (context.Contended.Contains(ContendedKeys.HashOf(part.Writes.KeyAt(i))))
                 return true;
         }
 
@@ -168,7 +168,7 @@ internal sealed class CommitFinalizer(TransactionContext context, CommitSpec spe
     // If the hint is lost, a request that meets the lock asks the primary.
     private Task HintAsync(CommitPart part, Timestamp commit)
     {
-        ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[part.Writes.Count];
+        ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[part.Writes.Length];
         for (int i = 0; i < keys.Length; i++)
             keys[i] = part.Writes[i].Key;
         TransactionRequest hint = new()

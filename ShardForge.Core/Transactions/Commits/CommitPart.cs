@@ -14,43 +14,23 @@ namespace ShardForge.Transactions.Commits;
 /// No list changes while it is being iterated, and at any time every write is in exactly one leaf.
 /// <para>Threads: until a part's prewrite has ended, only that prewrite may change the part. Any thread may read it.</para>
 /// </remarks>
-internal sealed class CommitPart
+internal sealed class CommitPart(WriteShare share, ShardMap groupedBy)
 {
     private volatile CommitPart[]? _cut;
-    private ShardMap? _map;
+    private ShardMap _map = groupedBy;
 
     /// <summary>The part's writes, in the commit's order. There is at least one.</summary>
-    public List<KeyWrite> Writes { get; } = [];
+    public WriteRun Writes => share.Writes;
 
     /// <summary>The entries of <see cref="CommitSpec.LockedAt"/> for these writes.</summary>
-    public List<Timestamp> LockedAt { get; } = [];
+    public IReadOnlyList<Timestamp> LockedAt => share.LockedAt;
 
     /// <summary>How often the part's prewrite has succeeded. Anything but 1 after a successful first phase is a bug.</summary>
     public int PrewrittenCount { get; set; }
 
     /// <summary>Groups writes by their shards.</summary>
-    public static CommitPart[] Group(IReadOnlyList<KeyWrite> writes, IReadOnlyList<Timestamp> lockedAt, ShardMap map)
-    {
-        Dictionary<ShardId, CommitPart> byShard = [];
-        List<CommitPart> parts = [];
-        for (int i = 0; i < writes.Count; i++)
-        {
-            ShardId shard = map.Find(writes[i].Key.Span).Shard;
-            if (!byShard.TryGetValue(shard, out CommitPart? part))
-            {
-                part = new CommitPart { _map = map };
-                part.Writes.Capacity = 1 + (writes.Count / map.Shards.Count * 9 / 8);
-                byShard.Add(shard, part);
-                parts.Add(part);
-            }
-
-            part.Writes.Add(writes[i]);
-            if (lockedAt.Count > 0)
-                part.LockedAt.Add(lockedAt[i]);
-        }
-
-        return [.. parts];
-    }
+    public static CommitPart[] Group(WriteRun writes, IReadOnlyList<Timestamp> lockedAt, ShardMap map) =>
+        Array.ConvertAll(WriteShare.Divide(writes, lockedAt, map), each => new CommitPart(each, map));
 
     /// <summary>Divides the part if its keys now belong to several shards.</summary>
     /// <param name="map">The current shard map.</param>
@@ -89,9 +69,9 @@ internal sealed class CommitPart
 
     public byte[][] Keys()
     {
-        byte[][] keys = new byte[Writes.Count][];
+        byte[][] keys = new byte[Writes.Length][];
         for (int i = 0; i < keys.Length; i++)
-            keys[i] = Writes[i].KeyArray();
+            keys[i] = Writes.KeyAt(i).ToArray();
         return keys;
     }
 }

@@ -41,13 +41,12 @@ internal sealed class CommitPlan
         }
 
         (_parts[0], _parts[chosen]) = (_parts[chosen], _parts[0]);
-        ReadOnlyMemory<byte> primary = _parts[0].Writes[0].Key;
-        Primary = primary.ToArray();
+        Primary = _parts[0].Writes.KeyAt(0).ToArray();
         List<byte[]> others = new(_writeCount - 1);
-        foreach (KeyWrite write in spec.Writes)
+        for (int i = 0; i < _writeCount; i++)
         {
-            if (!write.Key.Equals(primary))
-                others.Add(write.KeyArray());
+            if (!spec.Writes.KeyAt(i).SequenceEqual(Primary))
+                others.Add(spec.Writes.KeyAt(i).ToArray());
         }
 
         _prewrite = new() { Primary = Primary, SecondaryKeys = others, IsExplicit = IsExplicit, KeepsRowLocks = spec.KeepsRowLocks };
@@ -70,7 +69,7 @@ internal sealed class CommitPlan
     public IReadOnlyList<CommitPart> Parts => _parts;
 
     /// <summary>Returns the transaction information to store in a part's locks.</summary>
-    public PrewriteSpec PrewriteOf(CommitPart part) => part.Writes[0].Key.Equals(_parts[0].Writes[0].Key) ? _prewrite : _prewriteOfOthers;
+    public PrewriteSpec PrewriteOf(CommitPart part) => part.Writes.KeyAt(0).SequenceEqual(Primary) ? _prewrite : _prewriteOfOthers;
 
     /// <summary>Returns the current parts, after any splits.</summary>
     /// <param name="map">Null to reflect only the splits that prewrites have noticed. Otherwise each part lies in one shard of this map;
@@ -90,7 +89,7 @@ internal sealed class CommitPlan
     {
         int lockedCount = 0;
         foreach (CommitPart part in CurrentParts())
-            lockedCount += part.PrewrittenCount == 1 ? part.Writes.Count : 0;
+            lockedCount += part.PrewrittenCount == 1 ? part.Writes.Length : 0;
         return lockedCount == _writeCount && _prewrite.SecondaryKeys.Count == lockedCount - 1;
     }
 
@@ -100,13 +99,13 @@ internal sealed class CommitPlan
         byte[][] keys = [Primary];
         foreach (CommitPart part in CurrentParts())
         {
-            if (part.Writes[0].Key.Span.SequenceEqual(Primary))
+            if (part.Writes.KeyAt(0).SequenceEqual(Primary))
                 keys = part.Keys();
         }
 
         return keys;
     }
 
-    private static bool IsSystemRow(KeyWrite write) =>
-        NamespaceKey.NamespaceOf(write.Key.Span) != KeyNamespace.User && NamespaceKey.SlotOf(write.Key.Span) == Slot.OfCatalog;
+    private static bool IsSystemRow(PackedWrite write) =>
+        NamespaceKey.NamespaceOf(write.Key) != KeyNamespace.User && NamespaceKey.SlotOf(write.Key) == Slot.OfCatalog;
 }

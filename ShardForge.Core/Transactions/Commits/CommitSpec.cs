@@ -21,7 +21,7 @@ internal sealed record CommitSpec
     public bool KeepsRowLocks { get; init; }
 
     /// <summary>The writes in key order, with each key once. There is at least one.</summary>
-    public required KeyWrite[] Writes { get; init; }
+    public required WriteRun Writes { get; init; }
 
     /// <summary>For each write, the timestamp at which its key was read under a lock, or zero if it was not. Empty if no key was.</summary>
     public IReadOnlyList<Timestamp> LockedAt { get; init; } = [];

@@ -46,14 +46,14 @@ internal sealed class KeyReadTimestamps
     /// <param name="writes">The writes, in key order.</param>
     /// <param name="others">The remaining keys grouped by timestamp, or null if there are none.</param>
     /// <returns>The timestamp of each write, or zero for a key that had none.</returns>
-    public Timestamp[] Take(KeyWrite[] writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? others)
+    public Timestamp[] Take(WriteRun writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? others)
     {
         Timestamp[] moments = new Timestamp[writes.Length];
         int next = 0, leftCount = 0, countBefore = Count;
         for (int i = 0; i < moments.Length; i++)
         {
             int order = 1;
-            while (next < _sorted.Count && (order = Compare(_sorted[next].Key, writes[i].Key)) < 0)
+            while (next < _sorted.Count && (order = _sorted[next].Key.Span.SequenceCompareTo(writes.KeyAt(i))) < 0)
                 _sorted[leftCount++] = _sorted[next++];
             if (order == 0)
                 moments[i] = _sorted[next++].Moment;
@@ -72,10 +72,6 @@ internal sealed class KeyReadTimestamps
 
         return moments;
     }
-
-    // Both are usually the same array. Comparing the references first avoids reading bytes that have left the CPU cache.
-    private static int Compare(ReadOnlyMemory<byte> left, ReadOnlyMemory<byte> right) =>
-        left.Equals(right) ? 0 : left.Span.SequenceCompareTo(right.Span);
 
     private bool IsHashed(ReadOnlyMemory<byte> key) => _hashed is { Count: > 0 } && _hashed.ContainsKey(key);
 

@@ -72,7 +72,7 @@ internal readonly struct OnePhaseCommit(TransactionContext context, CommitSpec s
 
     // The entries commit together, so the outcome of any part is the outcome of all.
     private static OutcomeUnknownException Unknown(LockResolver resolver, WriteRequest part, Deadline deadline) =>
-        new($"Commit of transaction {part.Id}, with key {ByteOrder.Show(part.Writes[0].Key.Span)}, is in the node's log and not applied: "
+        new($"Commit of transaction {part.Id}, with key {ByteOrder.Show(part.Writes.KeyAt(0))}, is in the node's log and not applied: "
             + $"{deadline.WhyEnded}. It may or may not have happened.")
         {
             Resolver = token => resolver.FindOutcomeAsync(part, token),

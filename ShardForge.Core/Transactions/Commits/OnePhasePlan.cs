@@ -1,4 +1,3 @@
-using System.Buffers;
 using System.Runtime.InteropServices;
 using ShardForge.Common;
 using ShardForge.Replication;
@@ -14,7 +13,7 @@ internal static class OnePhasePlan
     /// <returns>The parts in slot order, or null if a shard has a replica elsewhere or the commit is too large for one log batch.</returns>
     public static OnePhasePart[]? TryCreate(CommitSpec spec, ShardMap map, Func<ShardId, ShardReplica?> findReplica)
     {
-        int bytesMax = findReplica(map.Find(spec.Writes[0].Key.Span).Shard)?.Joint.BytesMax ?? 0;
+        int bytesMax = findReplica(map.Find(spec.Writes.KeyAt(0)).Shard)?.Joint.BytesMax ?? 0;
         if (bytesMax == 0 || Group(spec, map, bytesMax) is not { } shares || (shares.Count > 1 && spec.ReadSince.Length > 0))
             return null;
         OnePhasePart[] parts = new OnePhasePart[shares.Count];
@@ -32,8 +31,8 @@ internal static class OnePhasePlan
                 KnownTimestamp = spec.Known,
                 MayUseReserve = spec.MayUseReserve,
                 Start = spec.Start,
-                Writes = share.Writes,
-                LockedAt = share.LockedAt,
+                Writes = share.Written.Writes,
+                LockedAt = share.Written.LockedAt,
                 LockLease = spec.LockLease,
                 ReadKeys = read,
                 ReadSince = spec.ReadSince,
@@ -47,23 +46,13 @@ internal static class OnePhasePlan
         return parts;
     }
 
-    private static List<Share>? Group(CommitSpec spec, ShardMap map, long bytesLeft)
+    private static List<Share>? Group(CommitSpec spec, ShardMap map, long bytesMax)
     {
-        List<Share> shares = [];
-        KeyWrite[] writes = spec.Writes;
-        Share[] owners = ArrayPool<Share>.Shared.Rent(writes.Length);
-        for (int i = 0; i < writes.Length && bytesLeft >= 0; i++)
-        {
-            (owners[i] = Find(shares, map.IndexOf(writes[i].Key.Span))).Count++;
-            bytesLeft -= writes[i].Key.Length + (writes[i].Value?.Length ?? 0);
-        }
-
-        for (int i = 0; i < writes.Length && bytesLeft >= 0; i++)
-            owners[i].Add(spec, i);
-        owners.AsSpan(0, writes.Length).Clear();
-        ArrayPool<Share>.Shared.Return(owners);
-        if (bytesLeft < 0)
+        if (spec.Writes.CountBytes() > bytesMax)
             return null;
+        List<Share> shares = [];
+        foreach (WriteShare written in WriteShare.Divide(spec.Writes, spec.LockedAt, map))
+            Find(shares, written.Shard).Written = written;
         for (int i = 0; i < spec.ReadKeys.Count; i++)
             (Find(shares, map.IndexOf(spec.ReadKeys[i].Span)).ReadKeys ??= []).Add(spec.ReadKeys[i]);
         for (int i = 0; i < spec.ReadRanges.Count; i++)
@@ -87,29 +76,13 @@ internal static class OnePhasePlan
 
     private sealed class Share(int shard)
     {
-        private int _addedCount;
-
         /// <summary>The shard's index in the map.</summary>
         public int Shard => shard;
 
-        /// <summary>The number of writes, which is counted before the first one is added.</summary>
-        public int Count { get; set; }
-
-        public KeyWrite[] Writes { get; private set; } = [];
-
-        public Timestamp[] LockedAt { get; private set; } = [];
+        public WriteShare Written { get; set; } = new(shard, [], []);
 
         public List<ReadOnlyMemory<byte>>? ReadKeys { get; set; }
 
         public List<KeyRange>? ReadRanges { get; set; }
-
-        public void Add(CommitSpec spec, int write)
-        {
-            if (_addedCount == 0)
-                (Writes, LockedAt) = (new KeyWrite[Count], spec.LockedAt.Count > 0 ? new Timestamp[Count] : []);
-            if (LockedAt.Length > 0)
-                LockedAt[_addedCount] = spec.LockedAt[write];
-            Writes[_addedCount++] = spec.Writes[write];
-        }
     }
 }

@@ -70,11 +70,6 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     /// <summary>Called when only the decision is missing, so that the transaction needs no row lock any more (R95).</summary>
     public Action<IReadOnlyList<ShardId>?>? OnValidated { get; init; }
 
-    /// <summary>
-    /// After the commit, whether nothing references <see cref="CommitSpec.Writes"/> any more, so that the array may be cleared.
-    /// </summary>
-    public bool HasLetGoOfWrites { get; private set; } = true;
-
     /// <summary>Commits.</summary>
     /// <returns>The timestamp of the commit.</returns>
     /// <exception cref="OutcomeUnknownException">The transaction may or may not have committed.</exception>
@@ -136,9 +131,6 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
     private async ValueTask<Timestamp> CommitInOneShardAsync(Deadline deadline)
     {
         using Activity? span = StartSpan("commit_shard", spec.Writes);
-
-        // An abandoned attempt may still be in flight, and use the array, when a later one is answered.
-        HasLetGoOfWrites = false;
         WriteRequest request = _sentAsOneEntry = new()
         {
             Id = spec.Id,
@@ -159,7 +151,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         Func<WriteRequest, ShardMap, ShardRoute> find = spec.ReadRanges.Count == 0 ? SingleShard.Find
             : (_, map) => SingleShard.Find(spec, map);
         ShardResponse response = await context.Router.WriteAsync(request, find, deadline).ConfigureAwait(false);
-        _releasedIn = [context.Router.Maps.Current!.Find(spec.Writes[0].Key.Span).Shard];
+        _releasedIn = [context.Router.Maps.Current!.Find(spec.Writes.KeyAt(0)).Shard];
         return response.Timestamp;
     }
 
@@ -288,8 +280,8 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
         ?? throw new TransactionConflictException("A shard was split during the commit. Nothing was written.");
 
     // Returns null if nobody is listening to traces.
-    private Activity? StartSpan(string step, IReadOnlyList<KeyWrite> writes) =>
-        CallTracing.StartStep(step)?.SetTag(CallTracing.ShardTag, context.Router.Maps.Current?.Find(writes[0].Key.Span).Shard.Value);
+    private Activity? StartSpan(string step, WriteRun writes) =>
+        CallTracing.StartStep(step)?.SetTag(CallTracing.ShardTag, context.Router.Maps.Current?.Find(writes.KeyAt(0)).Shard.Value);
 
     // Returns the part's minimum commit timestamp (R14), or zero if the prewrite failed; _failed then holds the error.
     private async Task<Timestamp> PrewriteAsync(CommitPart part, Deadline deadline)
@@ -303,7 +295,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             Age = Rules.R20OldestWaits || part == _plan.Parts[0] ? spec.Age : default,
             KnownTimestamp = spec.Known,
             MayUseReserve = spec.MayUseReserve,
-            Writes = [.. part.Writes],
+            Writes = part.Writes,
             Start = spec.Start,
             LockedAt = part.LockedAt,
             LockLease = spec.LockLease,
@@ -317,7 +309,7 @@ internal sealed class ShardCommit(TransactionContext context, CommitSpec spec)
             part.PrewrittenCount++;
             if (response.HasReleasedRowLocks)
             {
-                ShardId shard = context.Router.Maps.Current!.Find(request.Writes[0].Key.Span).Shard;
+                ShardId shard = context.Router.Maps.Current!.Find(request.Writes.KeyAt(0)).Shard;
                 lock (_gate)
                     _releasedIn = [.. _releasedIn ?? [], shard];
             }

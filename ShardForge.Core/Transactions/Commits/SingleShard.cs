@@ -16,13 +16,13 @@ internal static class SingleShard
         TryFind(spec.Writes, spec.ReadKeys, spec.ReadRanges, map) ?? throw new SpansShardsException();
 
     /// <summary>Returns the one shard of all writes and reads, or null if they span several shards.</summary>
-    public static ShardRoute? TryFind(KeyWrite[] writes, IReadOnlyList<ReadOnlyMemory<byte>> readKeys,
+    public static ShardRoute? TryFind(WriteRun writes, IReadOnlyList<ReadOnlyMemory<byte>> readKeys,
         IReadOnlyList<PlacedRange> readRanges, ShardMap map)
     {
-        ShardRoute shard = map.Find(writes[0].Key.Span);
+        ShardRoute shard = map.Find(writes.KeyAt(0));
         for (int i = 1; i < writes.Length; i++)
         {
-            if (!shard.Slots.Contains(map.PartitionRule.SlotOf(writes[i].Key.Span)))
+            if (!shard.Slots.Contains(map.PartitionRule.SlotOf(writes.KeyAt(i))))
                 return null;
         }
 

@@ -356,9 +356,9 @@ internal sealed class LockResolver(TransactionContext context) : ILockResolver
 
     private static WriteRequest NewStep(WriteStep step, OperationId id, IReadOnlyList<byte[]> keys)
     {
-        KeyWrite[] writes = new KeyWrite[keys.Count];
-        for (int i = 0; i < writes.Length; i++)
-            writes[i] = new KeyWrite(keys[i], null);
-        return new WriteRequest { Step = step, Id = id, KnownTimestamp = default, Writes = writes };
+        EntryBuffer writes = new(keys.Count, keys.Sum(static key => (long)WriteRun.BytesOf(key.Length, WriteRun.Delete)));
+        foreach (byte[] key in keys)
+            writes.AddBlank(key, WriteRun.Delete);
+        return new WriteRequest { Step = step, Id = id, KnownTimestamp = default, Writes = writes.Run };
     }
 }

@@ -56,7 +56,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     /// <summary>Returns <see cref="CommitSpec.LockedAt"/> for the writes. Call this once, at the commit.</summary>
     /// <param name="writes">All writes of the transaction, in key order.</param>
     /// <param name="unwritten">The locked keys that are not written, grouped by read timestamp, or null if there are none.</param>
-    public Timestamp[] MomentsOf(KeyWrite[] writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? unwritten)
+    public Timestamp[] MomentsOf(WriteRun writes, out ILookup<Timestamp, ReadOnlyMemory<byte>>? unwritten)
     {
         unwritten = null;
         return _checkedFrom?.Take(writes, out unwritten) ?? [];
@@ -167,7 +167,7 @@ internal sealed class TransactionLocks(TransactionContext context, OperationId i
     /// <summary>Releases all locks.</summary>
     /// <param name="committed">The committed writes, whose shards have already released the locks as part of the commit. Empty if nothing
     /// was committed or the outcome is unknown.</param>
-    public void Release(KeyWrite[] committed)
+    public void Release(WriteRun committed)
     {
         if (!_isOpen)
             return;

@@ -72,6 +72,13 @@ internal sealed class TransactionRowLocks
 
     public KeyClaim Find(byte[] key) => _claims.GetValueOrDefault(key);
 
+    /// <summary>Returns the claim on a key, and the array under which it is kept if there is one.</summary>
+    public KeyClaim Find(ReadOnlySpan<byte> key, out byte[]? kept)
+    {
+        _claims.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out kept, out KeyClaim claim);
+        return claim;
+    }
+
     public (byte[] Key, KeyClaim Claim)[] FindAll(RowLockItem[] items) => Array.ConvertAll(items, item => (item.Key, Find(item.Key)));
 
     /// <summary>Records the timestamp at which a key was read without a lock. The first timestamp recorded for a key stays.</summary>
@@ -275,7 +282,7 @@ internal sealed class TransactionRowLocks
     /// <summary>Completes when the leaders have heard of every release so far, or could not be reached.</summary>
     public Task Released => _calls.Released;
 
-    /// <summary>Resets keys to claims that <see cref="Find"/> returned earlier, or to weaker ones, and downgrades their locks.</summary>
+    /// <summary>Resets keys to claims that they had earlier, or to weaker ones, and downgrades their locks.</summary>
     public void Restore(IEnumerable<(byte[] Key, KeyClaim Claim)> claims) => Restore(claims, isUndone: true);
 
     private void Restore(IEnumerable<(byte[] Key, KeyClaim Claim)> claims, bool isUndone)
@@ -345,18 +352,22 @@ internal sealed class TransactionRowLocks
         .ToLookup(static each => each.Key, static each => (each.Savepoint, each.Before.Level), KeyComparer.Instance);
 
     /// <summary>Drops the claims of keys that a round stages. Their leaders drop the locks when they apply it.</summary>
-    public void Forget(List<byte[]> keys, Task round)
+    /// <remarks>Each key comes once, with the level of its claim.</remarks>
+    public void Forget(List<(byte[] Key, RowLockLevel Level)> keys, Task round)
     {
         lock (_gate)
         {
-            _handedOver = round.IsCompletedSuccessfully ? null : (round, new(keys.Count));
-            foreach (byte[] key in keys)
+            _handedOver = round.IsCompletedSuccessfully ? null : (round, keys);
+            if (keys.Count == _claims.Count)
             {
-                if (!_claims.Remove(key, out KeyClaim claim) || claim.Level.IsNone)
-                    continue;
-                _lockedBytes -= key.Length + OverheadBytes;
-                _handedOver?.Locks.Add((key, claim.Level));
+                _claims.Clear();
+                _undo?.Clear();
+                _lockedBytes = 0;
+                return;
             }
+
+            foreach ((byte[] key, RowLockLevel level) in keys)
+                _lockedBytes -= _claims.Remove(key) && !level.IsNone ? key.Length + OverheadBytes : 0;
             _undo?.RemoveAll(each => !_claims.ContainsKey(each.Key));
         }
     }

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Storage;
 using ShardForge.Transactions.Commits;
@@ -24,8 +25,9 @@ internal sealed class ScanHeads
     private long _version;
 
     /// <summary>Applies a write of the transaction.</summary>
-    public void Put(byte[] key, byte[]? value)
+    public void Put(in PackedWrite write)
     {
+        ReadOnlySpan<byte> key = write.Key;
         lock (_gate)
         {
             _version++;
@@ -33,11 +35,11 @@ internal sealed class ScanHeads
             {
                 if (_heads[i] is not { Covered: { } covered } head || !covered.Keys.Contains(key) || !covered.Contains(key))
                     continue;
-                if (value is not null)
-                    head.Entries.Put(key, value);
+                if (!write.IsDelete)
+                    head.Entries.Put(key.ToArray(), write.Value.ToArray());
                 else if (head.Entries.Remove(key))
                     head.Deletes++;
-                if (value is not null && head.Entries.Bytes > 2 * HeadBytesMax)
+                if (!write.IsDelete && head.Entries.Bytes > 2 * HeadBytesMax)
                     _heads.RemoveAt(i);
             }
         }

@@ -1,9 +1,8 @@
-using System.Buffers;
 using System.Diagnostics.CodeAnalysis;
-using System.Runtime.InteropServices;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Mvcc;
+using ShardForge.Replication;
 using ShardForge.Replication.Leaders;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
@@ -41,9 +40,6 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     private readonly SortedDictionary<byte[], KeyRange> _ranges = new(ByteOrder.Instance);
     private volatile (ulong After, ulong Last)[] _rolledBack = [], _confirmedRollbacks = [];
     private volatile KeyRange[] _sentRanges = [];
-
-    // The keys of the last round. The list is reused, because a new one would be on the large object heap each time.
-    private readonly List<KeyToStage> _keys = [];
 
     // The round that runs beside the statement. If it fails, its writes are lost, and so every later step fails with its error.
     private volatile Task _running = Task.CompletedTask;
@@ -93,25 +89,30 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
             return;
 
         long recoveries = context.RowLocks.Recoveries;
-        List<byte[]> replaced = new(Math.Min(journal.KeyCount, Rows.ClaimCount));
-        Collect(journal, replaced);
-        (int keyCount, SlotRange slots) = (_keys.Count, _collected ??= SlotRange.All);
+        List<(byte[] Key, RowLockLevel Level)> replaced = new(Math.Min(journal.KeyCount, Rows.ClaimCount));
+        KeysToStage keys = Collect(journal, replaced);
+        SlotRange slots = _collected ??= SlotRange.All;
         ExtendReach(slots);
         context.Staging.Open[transaction.Id] = transaction;
         StagedTransaction staged = new() { Id = transaction.Id, Phase = StagedPhase.Open, Ranges = _sentRanges };
         bool overlaps = mayOverlap && CanOverlap;
         if (overlaps)
-            _running = SendAsync(StagedPhase.Open, _keys, slots, cancellationToken);
+            _running = SendAsync(StagedPhase.Open, keys, slots, cancellationToken);
         else
-            await SendAsync(StagedPhase.Open, _keys, slots, cancellationToken).ConfigureAwait(false);
+            await SendAsync(StagedPhase.Open, keys, slots, cancellationToken).ConfigureAwait(false);
 
-        replaced.AddRange(Writes.Recalled.Where(each => Rows.Find(each.Key).Level.Encoded == each.Value.Level && each.Value.OwnsClaim)
-            .Select(static each => each.Key));
+        if (Writes.Recalled.Count > 0)
+        {
+            replaced = [.. replaced.Concat(Writes.Recalled
+                .Where(each => Rows.Find(each.Key).Level.Encoded == each.Value.Level && each.Value.OwnsClaim)
+                .Select(static each => (each.Key, Level: RowLockLevel.Decode(each.Value.Level))))
+                .DistinctBy(static each => each.Key, KeyComparer.Instance)];
+        }
 
         // A new leader may have restored the locks from the claims (R60). They stay then, so that a rollback releases them.
-        if (overlaps || !replaced.Exists(key => context.RowLocks.WasCollected(NamespaceKey.SlotOf(key), recoveries)))
+        if (overlaps || !replaced.Exists(each => context.RowLocks.WasCollected(NamespaceKey.SlotOf(each.Key), recoveries)))
             Rows.Forget(replaced, _running);
-        Writes.ReplaceWith(new StagedView(context, this, staged, _highestSent, slots), keyCount);
+        Writes.ReplaceWith(new StagedView(context, this, staged, _highestSent, slots), keys.Writes.Length);
         transaction.ReleaseUnusedMemory();
     }
 
@@ -143,14 +144,14 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
     {
         await _running.WaitAsync(cancellationToken).ConfigureAwait(false);
         if (_rolledBack != _confirmedRollbacks)
-            await SendAsync(StagedPhase.Open, [], slots: null, cancellationToken).ConfigureAwait(false);
+            await SendAsync(StagedPhase.Open, KeysToStage.None, slots: null, cancellationToken).ConfigureAwait(false);
     }
 
     /// <summary>Stages the rest of the buffer, prepares the shards, and adds the outcome key to the writes of the commit.</summary>
     public async ValueTask PrepareAsync(CancellationToken cancellationToken)
     {
         await StageAsync(mayOverlap: false, cancellationToken).ConfigureAwait(false);
-        await SendAsync(StagedPhase.Prepared, [], slots: null, cancellationToken).ConfigureAwait(false);
+        await SendAsync(StagedPhase.Prepared, KeysToStage.None, slots: null, cancellationToken).ConfigureAwait(false);
 
         // The commit validates the key from the current snapshot, but others may have aborted the transaction before that (R90).
         byte[] outcome = OutcomeKey;
@@ -224,7 +225,7 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         }
     }
 
-    private async Task SendAsync(StagedPhase phase, List<KeyToStage> keys, SlotRange? slots, CancellationToken cancellationToken)
+    private async Task SendAsync(StagedPhase phase, KeysToStage keys, SlotRange? slots, CancellationToken cancellationToken)
     {
         await _turn.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
@@ -255,77 +256,80 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
         }
         finally
         {
-            keys.Clear();
             _turn.Release();
         }
     }
 
-    // Encodes the writes of each key into _keys. `replaced` receives the keys whose claims are not needed once the writes are staged.
-    private void Collect(WriteJournal journal, List<byte[]> replaced)
+    // Encodes the writes of each key. `replaced` receives the keys whose claims are not needed once the writes are staged.
+    private KeysToStage Collect(WriteJournal journal, List<(byte[] Key, RowLockLevel Level)> replaced)
     {
-        _keys.Clear();
-        _keys.EnsureCapacity(journal.Count);
         ILookup<byte[], (int Savepoint, RowLockLevel Before)> upgrades = Rows.FindUpgrades();
 
         // Without row locks, keys that have no claim were read at the statement's snapshot. The start may have moved past that.
         Timestamp derivedFrom = transaction.SkipsRowLocks ? Rows.Newest : Timestamp.Later(Rows.Newest, transaction.Start);
-        ArrayBufferWriter<byte> bytes = new();
-        ByteSlab slab = default;
+        (EntryBuffer keys, Timestamp[] moments) = (new(journal.KeyCount, 2 * journal.Bytes), new Timestamp[journal.KeyCount]);
+        (int firstSlot, int lastSlot) = (ushort.MaxValue, 0);
         _stagingCount++;
 
-        ReadOnlySpan<JournalEntry> entries = journal.Entries;
-        ReadOnlySpan<int> order = journal.InKeyOrder();
-        bool repeatsKeys = order.Length > journal.KeyCount;
-        for (int at = 0; at < order.Length;)
+        WriteRun writes = journal.InKeyOrder(first: 0, withEarlier: true);
+        for (int first = 0, end; first < writes.Length; first = end)
         {
-            (byte[] key, _, int firstSavepoint, _) = entries[order[at]];
-            KeyClaim claim = Rows.Find(key);
-            SlotRange slot = SlotRange.Of(NamespaceKey.SlotOf(key));
-            _collected = _collected?.Union(slot) ?? slot;
-            bytes.ResetWrittenCount();
-            bytes.GetSpan(1)[0] = 0;
-            bytes.Advance(1);
-            RowLockLevel level;
-            do
+            ReadOnlySpan<byte> key = writes.KeyAt(first);
+            int bytes = 1 + BytesOf(writes.Read(first));
+            for (end = first + 1; writes.Length > journal.KeyCount && end < writes.Length && writes.KeyAt(end).SequenceEqual(key); end++)
+                bytes += BytesOf(writes.Read(end));
+            KeyClaim claim = Rows.Find(key, out byte[]? claimed);
+            moments[keys.Count] = claim.Moment.IsZero ? derivedFrom : Timestamp.Later(claim.Moment, transaction.RefreshedTo);
+            Span<byte> sent = keys.AddBlank(key, bytes), rest = sent[1..];
+            RowLockLevel level = claim.Level;
+            for (int at = first; at < end; at++)
             {
-                (_, byte[]? value, int savepoint, _) = entries[order[at]];
-                level = upgrades.Count == 0 ? claim.Level : LevelBefore(upgrades[key], savepoint + 1) ?? claim.Level;
-                ulong sequence = ((ulong)savepoint << RoundBits) | _stagingCount;
-                _highestSent = Math.Max(_highestSent, sequence);
-
-                // A statement that skips row locks (R52) holds its keys from now on, in the strongest mode.
-                bool isUnlocked = transaction.SkipsRowLocks && level.IsNone;
-                StagedWrite.Append(
-                    bytes, sequence, (isUnlocked ? new RowLockLevel(RowLockMode.Update, Writes: true) : level)
-                        .Encoded, value, Writes.LifeOf(value));
+                int savepoint = journal.SavepointOf(writes.Places[at]);
+                level = upgrades.Count == 0 ? claim.Level : LevelBefore(upgrades[claimed ?? key.ToArray()], savepoint + 1) ?? claim.Level;
+                Encode(ref rest, writes.Read(at), savepoint, level);
             }
-            while (++at < order.Length && repeatsKeys && entries[order[at]].Key.AsSpan().SequenceEqual(key));
 
             // A lock stays in memory if it is stronger than the last write needs, or if a rollback can undo the writes without it.
-            bool keepsLock = claim != default && (claim.Savepoint < firstSavepoint || claim.Level != level);
-            if (keepsLock)
-                MemoryMarshal.AsMemory(bytes.WrittenMemory).Span[0] = 1;
-            else if (claim != default)
-                replaced.Add(key);
-            Timestamp moment = claim.Moment.IsZero ? derivedFrom : Timestamp.Later(claim.Moment, transaction.RefreshedTo);
-            _keys.Add(new KeyToStage(new KeyWrite(key, slab.Copy(bytes.WrittenSpan)), moment));
+            bool keepsLock = claimed is not null && (claim.Savepoint < journal.SavepointOf(writes.Places[first]) || claim.Level != level);
+            sent[0] = keepsLock ? (byte)1 : (byte)0;
+            if (claimed is not null && !keepsLock)
+                replaced.Add((claimed, claim.Level));
+            int slot = NamespaceKey.SlotOf(key).Value;
+            (firstSlot, lastSlot) = (Math.Min(firstSlot, slot), Math.Max(lastSlot, slot));
         }
-        AddRanges(_keys);
+
+        if (keys.Count > 0 && new SlotRange((ushort)firstSlot, (ushort)lastSlot) is var slots)
+            _collected = _collected?.Union(slots) ?? slots;
+        AddRanges(keys.Run);
+        return new(keys.Run, moments);
+
+        static int BytesOf(in PackedWrite write) => StagedWrite.BytesOf(write.Value.Length, write.LifeMilliseconds);
+    }
+
+    private void Encode(ref Span<byte> target, scoped in PackedWrite write, int savepoint, RowLockLevel level)
+    {
+        ulong sequence = ((ulong)savepoint << RoundBits) | _stagingCount;
+        _highestSent = Math.Max(_highestSent, sequence);
+
+        // A statement that skips row locks (R52) holds its keys from now on, in the strongest mode.
+        if (transaction.SkipsRowLocks && level.IsNone)
+            level = new RowLockLevel(RowLockMode.Update, Writes: true);
+        StagedWrite.Write(ref target, sequence, level.Encoded, write.Value, write.IsDelete, write.LifeMilliseconds);
     }
 
     private static RowLockLevel? LevelBefore(IEnumerable<(int Savepoint, RowLockLevel Before)> upgrades, int savepoint) =>
         upgrades.Where(each => each.Savepoint >= savepoint).Select(static each => (RowLockLevel?)each.Before).FirstOrDefault();
 
-    private void AddRanges(List<KeyToStage> sorted)
+    private void AddRanges(WriteRun sorted)
     {
-        for (int first = 0, last; first < sorted.Count; first = last + 1)
+        for (int first = 0, last; first < sorted.Length; first = last + 1)
         {
-            ReadOnlyMemory<byte> start = sorted[first].Write.Key;
+            ReadOnlyMemory<byte> start = sorted.KeyAt(first).ToArray();
             byte[] index = IndexBuckets.HeadOf(start.Span).ToArray();
-            for (last = first; last + 1 < sorted.Count && sorted[last + 1].Write.Key.Span.StartsWith(index);)
+            for (last = first; last + 1 < sorted.Length && sorted.KeyAt(last + 1).StartsWith(index);)
                 last++;
 
-            ReadOnlyMemory<byte> end = (byte[])[.. sorted[last].Write.Key.Span, 0];
+            ReadOnlyMemory<byte> end = (byte[])[.. sorted.KeyAt(last), 0];
             _ranges[index] = !_ranges.TryGetValue(index, out KeyRange known) ? KeyRange.Between(start, end) : KeyRange.Between(
                 known.Start.Span.SequenceCompareTo(start.Span) < 0 ? known.Start : start,
                 known.End.Span.SequenceCompareTo(end.Span) > 0 ? known.End : end);

@@ -8,7 +8,7 @@ namespace ShardForge.Sql.Ddl.SchemaChanges;
 /// <summary>Bulk-writes, outside any transaction, to key ranges that no committed table or index refers to.</summary>
 internal static class BulkEntries
 {
-    // This many keys still stay off the large object heap when they are unpacked for another node.
+    // The entry of so many narrow keys stays off the large object heap.
     private const int PackedKeysMax = 1_600;
 
     /// <summary>Writes the sorted entries, or deletes their keys.</summary>
@@ -16,12 +16,12 @@ internal static class BulkEntries
     /// On cancellation, the batches in flight finish first. After any other error a batch may still be applied later, so the range must be
     /// abandoned.
     /// </remarks>
-    public static Task WriteAsync(TransactionContext context, EntryBuffer entries, bool deletes, CancellationToken cancellationToken) =>
+    public static Task WriteAsync(TransactionContext context, WriteRun entries, bool deletes, CancellationToken cancellationToken) =>
         WriteAsync(context, AsyncEnumerable.Repeat(entries, 1), deletes, cancellationToken);
 
-    /// <summary>Writes or deletes several buffers with distinct keys, without waiting between buffers.</summary>
+    /// <summary>Writes or deletes several runs with distinct keys, without waiting between them.</summary>
     public static async Task WriteAsync(
-        TransactionContext context, IAsyncEnumerable<EntryBuffer> buffers, bool deletes, CancellationToken cancellationToken)
+        TransactionContext context, IAsyncEnumerable<WriteRun> runs, bool deletes, CancellationToken cancellationToken)
     {
         BulkWrites writes = new(context)
         {
@@ -34,7 +34,7 @@ internal static class BulkEntries
         {
             try
             {
-                await foreach (EntryBuffer entries in buffers.ConfigureAwait(false))
+                await foreach (WriteRun entries in runs.ConfigureAwait(false))
                 {
                     if (deletes)
                         await DeleteAsync(writes, entries, cancellationToken).ConfigureAwait(false);
@@ -55,24 +55,46 @@ internal static class BulkEntries
         }
     }
 
-    private static async Task PutAsync(
-        TransactionContext context, BulkWrites writes, EntryBuffer entries, CancellationToken cancellationToken)
+    private static async Task PutAsync(TransactionContext context, BulkWrites writes, WriteRun entries, CancellationToken cancellationToken)
     {
         ShardMap map = context.Router.Maps.Current!;
-        foreach ((ShardRoute route, PackedWrites part) in entries.Cut(map, PackedKeysMax, writes.PartBytesMax, context.Limits))
+        List<WriteShare> shares = [.. WriteShare.Divide(entries, lockedAt: [], map)];
+
+        // The shards take turns, so that all of them work at once.
+        for (; shares.Count > 0; shares.RemoveAll(static share => share.Writes.Length == 0))
         {
-            cancellationToken.ThrowIfCancellationRequested();
-            await writes.AddAsync(part, route, CancellationToken.None).ConfigureAwait(false);
+            for (int i = 0; i < shares.Count; i++)
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                WriteRun part = TakePart(shares[i].Writes, writes.PartBytesMax, context.Limits);
+                shares[i] = shares[i] with { Writes = shares[i].Writes[part.Length..] };
+                await writes.AddAsync(part, map.Shards[shares[i].Shard], CancellationToken.None).ConfigureAwait(false);
+            }
         }
     }
 
-    // Deletes are not sent as packed writes, because other transactions may know these keys.
-    private static async Task DeleteAsync(BulkWrites writes, EntryBuffer entries, CancellationToken cancellationToken)
+    /// <exception cref="LimitExceededException">A key or value is too long.</exception>
+    private static WriteRun TakePart(WriteRun entries, int bytesMax, Limits limits)
     {
-        for (int i = 0; i < entries.Count; i++)
+        int count = 0;
+        for (long bytes = 0; count < Math.Min(entries.Length, PackedKeysMax) && (count == 0 || bytes < bytesMax); count++)
+        {
+            PackedWrite entry = entries.Read(count);
+            limits.CheckKey(entry.Key);
+            limits.CheckValue(entry.Value.Length);
+            bytes += entry.Bytes;
+        }
+
+        return entries[..count];
+    }
+
+    // Deletes are not sent as fills, because other transactions may know these keys.
+    private static async Task DeleteAsync(BulkWrites writes, WriteRun entries, CancellationToken cancellationToken)
+    {
+        foreach (KeyWrite entry in entries)
         {
             cancellationToken.ThrowIfCancellationRequested();
-            await writes.AddAsync(new KeyWrite(entries.KeyAt(i), Value: null), CancellationToken.None).ConfigureAwait(false);
+            await writes.AddAsync(entry with { Value = null }, CancellationToken.None).ConfigureAwait(false);
         }
     }
 }

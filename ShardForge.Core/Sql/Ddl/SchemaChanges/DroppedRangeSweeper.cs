@@ -3,6 +3,7 @@ using System.Collections.Immutable;
 using ShardForge.Common;
 using ShardForge.Metadata.History;
 using ShardForge.Replication;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -207,7 +208,7 @@ internal sealed class DroppedRangeSweeper(SchemaChangeService service)
         }
 
         keys.Clear();
-        return BulkEntries.WriteAsync(_client.Context, entries, deletes: true, cancellationToken);
+        return BulkEntries.WriteAsync(_client.Context, entries.Run, deletes: true, cancellationToken);
     }
 
     /// <summary>Erases the large ranges that nobody can read any more, if this node leads the metadata group.</summary>

@@ -1,4 +1,5 @@
 using System.Runtime.CompilerServices;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;

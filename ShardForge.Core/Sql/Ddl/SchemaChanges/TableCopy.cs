@@ -1,4 +1,5 @@
 using ShardForge.Common;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Reads;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Encodings;
@@ -104,17 +105,17 @@ internal sealed class TableCopy(
         context.Store.Transaction.CheckInTime();
         EntryBuffer entries = _entries;
         _entries = new EntryBuffer();
-        if ((entries.Sort() ?? await FindWrittenAsync(entries, snapshot).ConfigureAwait(false)) is { } duplicate)
+        if ((entries.Sort() ?? await FindWrittenAsync(entries.Run, snapshot).ConfigureAwait(false)) is { } duplicate)
             throw await DescribeAsync(duplicate, snapshot).ConfigureAwait(false);
         _mayHaveEntries = true;
         if (isBulk)
         {
-            await BulkEntries.WriteAsync(_client.Context, entries, deletes: false, _cancellation).ConfigureAwait(false);
+            await BulkEntries.WriteAsync(_client.Context, entries.Run, deletes: false, _cancellation).ConfigureAwait(false);
             return;
         }
 
-        for (int i = 0; i < entries.Count; i++)
-            context.Store.Put(entries.KeyAt(i).ToArray(), entries.ValueAt(i).ToArray());
+        foreach (KeyWrite entry in entries.Run)
+            context.Store.Put(entry.Key.ToArray(), entry.Value?.ToArray());
     }
 
     /// <summary>Writes the buffered entries although more will follow.</summary>
@@ -142,7 +143,7 @@ internal sealed class TableCopy(
     }
 
     /// <summary>Computes the sorted entries of some rows, a batch at a time.</summary>
-    private async IAsyncEnumerable<EntryBuffer> ComputeAsync(
+    private async IAsyncEnumerable<WriteRun> ComputeAsync(
         List<KeyValuePair<byte[], byte[]>> stored, RowSnapshot snapshot, bool onlyNotes = false)
     {
         await foreach (List<KeyValuePair<byte[], byte[]>> rows in InBatchesAsync(stored.ToAsyncEnumerable()).ConfigureAwait(false))
@@ -158,7 +159,7 @@ internal sealed class TableCopy(
             }
 
             entries.Sort();
-            yield return entries;
+            yield return entries.Run;
         }
     }
 
@@ -180,7 +181,7 @@ internal sealed class TableCopy(
             yield return rows;
     }
 
-    private async IAsyncEnumerable<EntryBuffer> ComputePagesAsync(RowSnapshot snapshot, RebuildProgress progress)
+    private async IAsyncEnumerable<WriteRun> ComputePagesAsync(RowSnapshot snapshot, RebuildProgress progress)
     {
         await foreach (IScanResult result in snapshot.Reads
             .ComputeAsync(RowSnapshot.RowsOf(old), snapshot.At, conversion, _cancellation).ConfigureAwait(false))
@@ -188,8 +189,8 @@ internal sealed class TableCopy(
             context.Store.Transaction.CheckInTime();
             RowConversion.Page page = (RowConversion.Page)result;
             progress.RowsDone += page.RowCount;
-            yield return page.Error is null ? page.Entries : throw page.Error;
-            await foreach (EntryBuffer entries in ComputeAsync(page.Deferred, snapshot).ConfigureAwait(false))
+            yield return page.Error is null ? page.Entries.Run : throw page.Error;
+            await foreach (WriteRun entries in ComputeAsync(page.Deferred, snapshot).ConfigureAwait(false))
                 yield return entries;
         }
     }
@@ -197,7 +198,7 @@ internal sealed class TableCopy(
     /// <summary>
     /// Writes the pages. With a unique index, many pages are sorted together to find duplicates. Otherwise each is written as it arrives.
     /// </summary>
-    private async ValueTask AddPagesAsync(IAsyncEnumerable<EntryBuffer> pages, RowSnapshot snapshot)
+    private async ValueTask AddPagesAsync(IAsyncEnumerable<WriteRun> pages, RowSnapshot snapshot)
     {
         if (conversion.HasNoUniqueIndex)
         {
@@ -205,7 +206,7 @@ internal sealed class TableCopy(
             return;
         }
 
-        await foreach (EntryBuffer page in pages.ConfigureAwait(false))
+        await foreach (WriteRun page in pages.ConfigureAwait(false))
         {
             _entries.Add(page);
             if (!TryKeepEntries())
@@ -231,14 +232,14 @@ internal sealed class TableCopy(
     }
 
     /// <returns>A unique key that an earlier batch has already written, or null.</returns>
-    private async ValueTask<byte[]?> FindWrittenAsync(EntryBuffer entries, RowSnapshot snapshot)
+    private async ValueTask<byte[]?> FindWrittenAsync(WriteRun entries, RowSnapshot snapshot)
     {
         List<int>? suspects = _written?.Add(entries);
-        if (!_mayHaveEntries || (suspects?.Count ?? entries.Count) == 0 || conversion.HasNoUniqueIndex)
+        if (!_mayHaveEntries || (suspects?.Count ?? entries.Length) == 0 || conversion.HasNoUniqueIndex)
             return null;
         Timestamp written = await _client.TakeTimestampAsync(_cancellation).ConfigureAwait(false);
         RowSnapshot now = new(snapshot.Reads, written, context.Store.Transaction.Writes.View);
-        foreach (ReadOnlyMemory<byte>[] keys in (suspects ?? Enumerable.Range(0, entries.Count)).Select(entries.KeyAt)
+        foreach (ReadOnlyMemory<byte>[] keys in (suspects ?? Enumerable.Range(0, entries.Length)).Select(at => entries[at].Key)
             .Where(key => !conversion.Table.Storage.LargeValues.IsChunk(key.Span))
             .Where(key => conversion.IndexOf(key.Span) is { IsUnique: true, IsHidden: false }).Chunk(RowsAtOnce))
         {

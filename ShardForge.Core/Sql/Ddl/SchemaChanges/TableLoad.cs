@@ -1,18 +1,15 @@
+using ShardForge.Replication.Protocol;
 using ShardForge.Sql.Catalog;
-using ShardForge.Sql.Catalog.Sessions;
-using ShardForge.Sql.Rows.Encodings;
-using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
-using ShardForge.Sql.Rows.Vectors;
-using ShardForge.Sql.Syntax;
-using ShardForge.Sql.Types;
 using ShardForge.Transactions;
+using ShardForge.Transactions.Staging;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
-/// <summary>Bulk-inserts into tables that the transaction has created or truncated, bypassing its write buffer and size limit.</summary>
+/// <summary>Takes the rows of tables that the transaction has created or truncated, in place of its write buffer.</summary>
 /// <remarks>
+/// <see cref="TableWriter"/> checks and encodes them like all others. Only their sorted runs go to the shards as fills (R58).
 /// Only keys that do not exist and that the transaction has not written are loaded this way, so a rollback to a savepoint just deletes what
 /// was loaded after it. The rows become visible when the transaction's snapshot advances, before its next statement.
 /// </remarks>
@@ -23,9 +20,9 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
     private readonly StoreClient _client = work.Service.Client;
     private readonly Dictionary<byte[], SlotRange> _homesByPrefix = new(ByteOrder.Instance);
 
-    // The keys of unique indexes among the pending entries.
-    private readonly HashSet<byte[]> _pendingKeys = new(ByteOrder.Instance);
-    private EntryBuffer _pending = new();
+    // Its savepoints are the numbers of the batches.
+    private WriteJournal _pending = new();
+    private int _batch;
     private Timestamp _writtenUpTo;
     private Timestamp? _undoAfter;
     private bool _isBroken;
@@ -37,97 +34,62 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
 
     public Mark Position { get; private set; }
 
-    private bool IsPendingFull => _pending.Bytes >= Math.Min(PendingBytesMax, _client.Context.Memory.BytesMax / 16);
+    private long PendingBytes => _pending.MemoryBytes / 2;
 
-    /// <summary>Inserts rows. <paramref name="shown"/> holds the plan's row for each, which identifies the source row in errors.</summary>
-    public async ValueTask InsertAsync(Table table, List<SqlValue[]> rows, List<SqlValue[]> shown, IWriteRun run)
+    private bool IsPendingFull => PendingBytes >= Math.Min(PendingBytesMax, _client.Context.Memory.BytesMax / 16);
+
+    public async ValueTask InsertAsync(Table table, List<NewRow> rows, IWriteRun run)
     {
         // A pending rollback must run first, or it would delete these rows too.
         if (_undoAfter is not null)
             await SettleAsync(run.Cancellation).ConfigureAwait(false);
-        work.NoteWrite(table);
-        bool isRecorded = TransactionJournal.ModeOf(store, run.Context.Server?.Catalog, table, isLoad: true) != JournalMode.None;
-        TableStorage storage = table.Storage;
-        LargeValueRule largeValues = LargeValueRule.Of(_client.Context);
-
-        // The chunks of large values and the notes of vector indexes are listed without an index.
-        List<(int Row, TableIndex? Index, StoredEntry Entry)> entries = new(rows.Count * table.Indexes.Count);
-        List<ReadOnlyMemory<byte>> unique = [];
-        for (int i = 0; i < rows.Count; i++)
+        try
         {
-            using Interrupts.Scope interrupts = Interrupts.Watch(run.Cancellation);
-            run.InsertedRow = shown[i];
-            foreach (KeySettingsCheck check in storage.SettingsChecks)
-                check.Run(rows[i], old: null, run.Context);
-            run.Observer?.NoteInsert(table, rows[i], run.Transaction);
-            (StoredEntry stored, IEnumerable<StoredEntry> chunks) =
-                storage.LargeValues.EntriesOf(rows[i], run.TransactionId, largeValues);
-            if (isRecorded)
+            await new TableWriter(table, run, this).InsertAsync(rows).ConfigureAwait(false);
+            if (!IsBulk(rows.Count))
             {
-                store.Journal!.Add(new JournalRecord(JournalAction.Insert, stored.Key,
-                    RowEncoding.HasLargeValues(stored.Value) ? storage.ValueOf(rows[i], transaction: 0) : stored.Value));
+                foreach (KeyWrite entry in _pending.Entries)
+                    store.Put(entry.Key.ToArray(), entry.Value?.ToArray());
+                return;
             }
 
-            for (int at = 0; at < table.Indexes.Count; at++)
-            {
-                if (storage.InvertedOf(table.Indexes[at]) is { } inverted)
-                {
-                    foreach (StoredEntry token in inverted.EntriesOf(rows[i]))
-                        entries.Add((i, table.Indexes[at], token));
-                    continue;
-                }
-
-                if ((table.Indexes[at].IsPrimary ? stored : storage.EntryOf(table.Indexes[at], rows[i])) is not { } entry)
-                    continue;
-                entries.Add((i, table.Indexes[at], entry));
-                if (MayCollide(table.Indexes[at]))
-                    unique.Add(entry.Key);
-            }
-
-            foreach (VectorLayout index in storage.VectorIndexes)
-            {
-                if (!index.VectorOf(rows[i]).IsNull)
-                    entries.Add((i, null, new StoredEntry(store.TakeNoteKey(index, stored.Key), [])));
-            }
-
-            foreach (StoredEntry chunk in chunks)
-                entries.Add((i, null, chunk));
-        }
-
-        // A bulk write costs each statement an fsync, so statements with few rows use the write buffer as long as they can.
-        // A small entry takes up to eight times its size in that buffer.
-        long quarter = Math.Min(_client.Context.Limits.TransactionBytesMax, _client.Context.Memory.BytesMax / 8) / 4;
-        long bytes = store.Transaction.Writes.Bytes + entries.Sum(static each => (long)each.Entry.Key.Length + each.Entry.Value!.Length);
-        bool isBulk = Position.IsUnsettled || bytes > (rows.Count < RowsMin ? 3 * quarter : Math.Min(BufferedBytesMin, quarter));
-        if (isBulk)
-        {
-            await work.Job.ClaimAsync(storage.TablePrefix, run.Cancellation).ConfigureAwait(false);
-            _homesByPrefix[storage.TablePrefix] = table.Home;
+            await work.Job.ClaimAsync(table.Storage.TablePrefix, run.Cancellation).ConfigureAwait(false);
+            _homesByPrefix[table.Storage.TablePrefix] = table.Home;
             Position = new Mark(Position.Batches + 1, IsUnsettled: true);
+            _batch++;
         }
-
-        if (_pending.Count == 0)
-            _pendingKeys.Clear();
-        RowSnapshot snapshot = new(_client.Context.Reads, Timestamp.Later(_writtenUpTo, store.PrivateAt), store.Transaction.Writes.View);
-        byte[]?[] found = await snapshot.GetManyAsync(unique, run.Cancellation).ConfigureAwait(false);
-        int next = 0;
-        foreach ((int row, TableIndex? index, StoredEntry entry) in entries)
+        finally
         {
-            run.InsertedRow = shown[row];
-            if (index is not null && MayCollide(index) && (found[next++] is not null || !_pendingKeys.Add(entry.Key)))
-                throw DuplicateKey.OfNewRow(table, index, rows[row], run.Context);
-            _client.Context.Limits.CheckKey(entry.Key);
-            _client.Context.Limits.CheckValue(entry.Value!.Length);
-            if (!isBulk || snapshot.Own.MayHave(entry.Key))
-                store.Put(entry.Key, entry.Value);
-            else
-                _pending.Add(entry.Key, entry.Value);
+            _pending.RollbackTo(_batch);
         }
 
-        store.Transaction.LoadBytes = Math.Min(_pending.Bytes, _client.Context.Memory.BytesMax / 8);
+        store.Transaction.LoadBytes = Math.Min(PendingBytes, _client.Context.Memory.BytesMax / 8);
         store.Transaction.ReserveMemory(0);
         if (IsPendingFull || (_pending.Count > 0 && store.Transaction.IsShortOfMemory))
             await FlushAsync(deletes: false, run.Cancellation).ConfigureAwait(false);
+    }
+
+    public async ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken)
+    {
+        RowSnapshot snapshot = new(_client.Context.Reads, Timestamp.Later(_writtenUpTo, store.PrivateAt), store.Transaction.Writes.View);
+        byte[]?[] values = await snapshot.GetManyAsync(keys, cancellationToken).ConfigureAwait(false);
+        for (int i = 0; i < values.Length; i++)
+        {
+            if (_pending.TryGet(keys[i].Span, out PackedWrite pending))
+                values[i] = pending.CopyValue();
+        }
+
+        return values;
+    }
+
+    public void Put(in PackedWrite write)
+    {
+        _client.Context.Limits.CheckKey(write.Key);
+        _client.Context.Limits.CheckValue(write.Value.Length);
+        if (store.Transaction.Writes.MayContain(write.Key))
+            store.Put(write.Key.ToArray(), write.CopyValue());
+        else
+            _pending.Add(write, _batch);
     }
 
     /// <summary>Rolls back to a savepoint, at which the transaction's snapshot was <paramref name="snapshot"/>.</summary>
@@ -138,7 +100,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
 
         // If the savepoint was set in the middle of a load, the rows before it cannot be told from those after it.
         _isBroken |= mark.IsUnsettled;
-        _pending = new EntryBuffer();
+        _pending = new WriteJournal();
         _undoAfter = Timestamp.Earlier(_undoAfter ?? snapshot, snapshot);
         Position = Position with { IsUnsettled = true };
     }
@@ -159,7 +121,14 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         Position = Position with { IsUnsettled = false };
     }
 
-    private static bool MayCollide(TableIndex index) => index is { IsUnique: true, IsHidden: false };
+    // A bulk write costs each statement an fsync, so statements with few rows use the write buffer as long as they can.
+    // A small entry takes up to eight times its size in that buffer.
+    private bool IsBulk(int rowCount)
+    {
+        long quarter = Math.Min(_client.Context.Limits.TransactionBytesMax, _client.Context.Memory.BytesMax / 8) / 4;
+        return Position.IsUnsettled
+            || store.Transaction.Writes.Bytes + _pending.Bytes > (rowCount < RowsMin ? 3 * quarter : Math.Min(BufferedBytesMin, quarter));
+    }
 
     private async ValueTask UndoAsync(Timestamp after, CancellationToken cancellationToken)
     {
@@ -171,7 +140,7 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
                 await foreach (byte[] key in _client.ExportAsync(loaded, after, _writtenUpTo, cancellationToken)
                     .Where(static entry => !entry.Version.IsDeleted).Select(static entry => entry.Key).ConfigureAwait(false))
                 {
-                    _pending.Add(key, []);
+                    _pending.Add(new PackedWrite(key, []), savepoint: 0);
                     if (IsPendingFull)
                         await FlushAsync(deletes: true, cancellationToken).ConfigureAwait(false);
                 }
@@ -181,16 +150,15 @@ internal sealed class TableLoad(TransactionDdl work, TransactionStore store) : I
         }
         finally
         {
-            _pending = new EntryBuffer();
+            _pending = new WriteJournal();
         }
     }
 
     private async ValueTask FlushAsync(bool deletes, CancellationToken cancellationToken)
     {
-        EntryBuffer entries = _pending;
-        _pending = new EntryBuffer();
-        _pendingKeys.Clear();
-        Invariant.Require(entries.Sort() is null);
+        Invariant.Require(_pending.KeyCount == _pending.Count);
+        WriteRun entries = _pending.InKeyOrder(first: 0, withEarlier: false);
+        _pending = new WriteJournal();
         try
         {
             await BulkEntries.WriteAsync(_client.Context, entries, deletes, cancellationToken).ConfigureAwait(false);

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using ShardForge.Replication.Protocol;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -106,7 +107,7 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
         return entries;
     }
 
-    private async IAsyncEnumerable<EntryBuffer> ReadLargeAsync(Table table, Table copy)
+    private async IAsyncEnumerable<WriteRun> ReadLargeAsync(Table table, Table copy)
     {
         EntryBuffer entries = new();
         await foreach (StoredEntry entry in ReadAsync(table, copy).ConfigureAwait(false))
@@ -114,11 +115,11 @@ internal sealed class TemplateCopy(DdlContext context, CatalogImage template, Ti
             entries.Add(entry.Key, entry.Value);
             if (entries.Bytes < BulkBytes)
                 continue;
-            yield return entries;
+            yield return entries.Run;
             entries = new EntryBuffer();
         }
 
-        yield return entries;
+        yield return entries.Run;
     }
 
     /// <summary>Reads a table's rows, chunks and index entries under their new keys. What a dropped index has left is skipped.</summary>

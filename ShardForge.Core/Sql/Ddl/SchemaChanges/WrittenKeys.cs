@@ -1,5 +1,6 @@
 using System.IO.Hashing;
 using System.Runtime.CompilerServices;
+using ShardForge.Replication.Protocol;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
 
@@ -13,12 +14,12 @@ internal sealed class WrittenKeys(int wordCount)
 
     /// <summary>Adds all keys of a buffer, and returns the positions of those that may have been added before.</summary>
     [MethodImpl(MethodImplOptions.AggressiveOptimization)]
-    public List<int> Add(EntryBuffer entries)
+    public List<int> Add(WriteRun entries)
     {
         List<int> suspects = [];
-        for (int i = 0; i < entries.Count; i++)
+        for (int i = 0; i < entries.Length; i++)
         {
-            ulong hash = XxHash3.HashToUInt64(entries.KeyAt(i).Span);
+            ulong hash = XxHash3.HashToUInt64(entries.KeyAt(i));
             ulong bits = (1UL << (int)(hash & 63)) | (1UL << (int)((hash >> 6) & 63)) | (1UL << (int)((hash >> 12) & 63));
             ref ulong word = ref _words[((hash >> 32) * (ulong)_words.Length) >> 32];
             if ((word & bits) == bits)

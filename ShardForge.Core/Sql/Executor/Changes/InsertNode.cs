@@ -9,7 +9,6 @@ using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Executor.Spilling;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.Locks;
-using ShardForge.Sql.Rows.Monitoring;
 using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
@@ -193,21 +192,16 @@ internal sealed class InsertNode : PlanNode, IRowChange
     /// <summary>Writes rows that <see cref="CompleteAsync"/> has checked, and then checks their foreign keys.</summary>
     public async ValueTask WriteCompletedAsync(List<SqlValue[]> rows, StatementRun run)
     {
-        if (run.Transaction.Schema?.FindLoad(Table) is { } load)
-        {
-            await load.InsertAsync(Table, rows, rows, run).ConfigureAwait(false);
-            run.Tally?.Of(UsageKey.Of(Table)).Inserted += rows.Count;
+        ITableLoad? load = run.Transaction.Schema?.FindLoad(Table);
+        await PutAsync(rows.ConvertAll(row => new NewRow(Table.Storage.KeyOf(row), row, row)), load, run).ConfigureAwait(false);
+        if (load is not null)
             await load.SettleAsync(run.Cancellation).ConfigureAwait(false);
-        }
-        else
-        {
-            await new TableWriter(Table, run).InsertAsync(rows.ConvertAll(row => new NewRow(Table.Storage.KeyOf(row), row, row)))
-                .ConfigureAwait(false);
-        }
-
         if (run.References is { } references)
             await references.CompleteAsync(run).ConfigureAwait(false);
     }
+
+    private ValueTask PutAsync(List<NewRow> rows, ITableLoad? load, StatementRun run) =>
+        load?.InsertAsync(Table, rows, run) ?? new TableWriter(Table, run).InsertAsync(rows);
 
     private bool TryListOwnLocks(LocksAhead locks, SqlValue[] row, StatementRun run, TableIndex[]? among = null)
     {
@@ -290,7 +284,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         IAsyncEnumerable<List<SqlValue[]>> source = frozen is not null ? Source.ReadAsync(reading, seed)
             : (await Source.ReadAllAsync(run, seed, memory).ConfigureAwait(false)).ToBatches();
         await foreach (List<SqlValue[]> rows in InsertLoop.RunAsync(this, source, run, run.IsRowByRow ? 1 : BatchRowsMax,
-            (batch, _) => LoadBatchAsync(load, batch, run)).ConfigureAwait(false))
+            (batch, _) => WriteAsync(batch, upsert: null, run, load: load)).ConfigureAwait(false))
         {
             if (run.References is { HasTriggers: false } references)
                 await references.CompleteAsync(run).ConfigureAwait(false);
@@ -299,25 +293,6 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
         if (!IsCopy)
             await load.SettleAsync(run.Cancellation).ConfigureAwait(false);
-    }
-
-    private async ValueTask<List<SqlValue[]>> LoadBatchAsync(ITableLoad load, List<SqlValue[]> shown, StatementRun run)
-    {
-        await run.Transaction.MakeRoomAsync(shown, mayOverlap: false, run.Cancellation).ConfigureAwait(false);
-        List<SqlValue[]> rows = new(shown.Count);
-        using (new SequenceBatch(run, NextValues, shown.Count))
-        {
-            foreach (SqlValue[] row in shown)
-            {
-                rows.Add(await BuildAsync(row, run).ConfigureAwait(false));
-                Rules.CopyToSlots(rows[^1], row);
-                Rules.Check(rows[^1], row, run);
-            }
-        }
-
-        await load.InsertAsync(Table, rows, shown, run).ConfigureAwait(false);
-        run.Tally?.Of(UsageKey.Of(Table)).Inserted += rows.Count;
-        return shown;
     }
 
     private IAsyncEnumerable<List<SqlValue[]>> InsertAsync(StatementRun run, SqlValue[] seed)
@@ -343,9 +318,10 @@ internal sealed class InsertNode : PlanNode, IRowChange
     }
 
     private async ValueTask<List<SqlValue[]>> WriteAsync(
-        List<SqlValue[]> shown, Upsert? upsert, StatementRun run, List<SqlValue[]>? beforeError = null)
+        List<SqlValue[]> shown, Upsert? upsert, StatementRun run, List<SqlValue[]>? beforeError = null, ITableLoad? load = null)
     {
-        using TransactionStore.OpenBatch batch = await run.Transaction.BeginBatchAsync(shown, run.Cancellation).ConfigureAwait(false);
+        using TransactionStore.OpenBatch batch =
+            await run.Transaction.BeginBatchAsync(shown, run.Cancellation, mayOverlap: load is null).ConfigureAwait(false);
         run.References?.SpillIfLarge(run);
         List<NewRow> rows = new(shown.Count);
         ExceptionDispatchInfo? failure = null;
@@ -397,7 +373,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
         try
         {
             if (upsert is null)
-                await new TableWriter(Table, run).InsertAsync(rows).ConfigureAwait(false);
+                await PutAsync(rows, load, run).ConfigureAwait(false);
             else
                 await upsert.WriteAsync(rows, written).ConfigureAwait(false);
             if (upsert is null && Triggers is not null)

@@ -27,6 +27,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
     // The rows that DO UPDATE must not affect again. Once the transaction stages its writes, their sequence numbers tell instead.
     private readonly HashSet<byte[]> _touched = new(ByteOrder.Instance);
     private readonly StagedView? _stagedBefore = run.Transaction.Transaction.Writes.Staged;
+    private readonly long _loggedBefore = run.Transaction.Transaction.Writes.Journal?.Position ?? 0;
     private ulong? _touchedAfter;
 
     // The writes before the statement, if its triggers or functions can add to them.
@@ -190,7 +191,7 @@ internal sealed class Upsert(Table table, ConflictAction action, RowConstraints 
         bool wasBuffered = before.TryGet(key, out byte[]? then);
 
         // The statement's first staging round also takes along what earlier statements had buffered.
-        return Writes.IsBuffered(key) ? !(wasBuffered && ReferenceEquals(then, now))
+        return Writes.IsBuffered(key) ? Writes.Journal?.IsWrittenSince(key, _loggedBefore) ?? !(wasBuffered && ReferenceEquals(then, now))
             : Writes.Recalled[key].Sequence > (_stagedBefore?.LastSequence ?? 0) && !(wasBuffered && UniqueKeys.IsSame(then, now));
     }
 

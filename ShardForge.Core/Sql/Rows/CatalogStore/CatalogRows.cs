@@ -21,8 +21,8 @@ internal static class CatalogRows
         ];
 
     /// <summary>Whether any key is in one of the <see cref="Ranges"/>.</summary>
-    public static bool Contains(byte[] key) => NamespaceKey.NamespaceOf(key) == KeyNamespace.Tables
-        && TableIdOf(key) is > 0 and < Oids.FirstUserId && IsInRanges(key);
+    public static bool Contains(ReadOnlySpan<byte> key) => NamespaceKey.NamespaceOf(key) == KeyNamespace.Tables
+        && TableIdOf(key) is > 0 and < Oids.FirstUserId && IsInRanges(key.ToArray());
 
     private static bool IsInRanges(byte[] key) => Ranges.Any(range => range.Keys.Contains(key));
 

@@ -224,7 +224,8 @@ internal sealed class TransactionJournal(TransactionStore store, CatalogImage ca
         foreach (JournalRecord record in pending.Reverse())
         {
             bool isStored = refersToRows && record.IsOfRow && !RowEncoding.HasLargeValues(record.New)
-                && Transaction.Writes.TryGet(record.Key, out byte[]? stored) && stored == record.New;
+                && Transaction.Writes.TryGet(record.Key, out byte[]? stored)
+                && (stored is null ? record.New is null : UniqueKeys.IsSame(stored, record.New));
             (isStored ? record with { New = null } : record).Write(bytes);
         }
 

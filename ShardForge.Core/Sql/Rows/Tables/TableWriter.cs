@@ -1,4 +1,5 @@
 using System.Runtime.InteropServices;
+using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
@@ -36,20 +37,22 @@ internal sealed class TableWriter
     private readonly bool _leavesTraces;
     private readonly MovedValues _moved;
     private readonly JournalMode _journal;
+    private readonly ITableLoad? _load;
     private UniqueKeys? _keys;
 
-    public TableWriter(Table table, IWriteRun run)
+    /// <summary>Creates a writer. With a <paramref name="load"/>, which takes the place of the write buffer, it can only insert.</summary>
+    public TableWriter(Table table, IWriteRun run, ITableLoad? load = null)
     {
-        (_table, _run, _store) = (table, run, run.Transaction);
+        (_table, _run, _store, _load) = (table, run, run.Transaction, load);
         Invariant.Require(_store.Tables!.MayWrite(table));
         _store.Schema?.NoteWrite(table);
         Exclusions = table.Storage.Exclusions is [_, ..] rules ? new ExclusionRound(table, rules, run) : null;
         _moved = new MovedValues(LargeValueRule.Of(_store.Client.Context));
         _leavesTraces = !table.PrimaryKey.IsHidden && !_store.Tables.IsOwn(table);
-        _journal = TransactionJournal.ModeOf(_store, run.Context.Server?.Catalog, table);
+        _journal = TransactionJournal.ModeOf(_store, run.Context.Server?.Catalog, table, isLoad: load is not null);
     }
 
-    public UniqueKeys Keys => _keys ??= new UniqueKeys(_table, _run);
+    public UniqueKeys Keys => _keys ??= new UniqueKeys(_table, _run, _load);
 
     /// <summary>Checks the exclusion constraints that cannot be deferred, or is null if the table has none.</summary>
     public ExclusionRound? Exclusions { get; }
@@ -142,8 +145,8 @@ internal sealed class TableWriter
         {
             if (Storage.InvertedOf(_table.Indexes[i]) is { } inverted)
                 PutEntries(inverted, row.Key, row.Values, deletes: false);
-            else if (!_table.Indexes[i].IsPrimary && Keys.EntryOf(_table.Indexes[i], row.Values) is { } entry)
-                Put(_table.Indexes[i], entry.Key, entry.Value);
+            else if (!_table.Indexes[i].IsPrimary)
+                PutEntry(_table.Indexes[i], row.Key, row.Values, deletes: false);
         }
     }
 
@@ -182,8 +185,8 @@ internal sealed class TableWriter
             {
                 if (Storage.InvertedOf(_table.Indexes[i]) is { } inverted)
                     PutEntries(inverted, key, row, deletes: true);
-                else if (_table.Indexes[i] is { IsPrimary: false } index && Storage.EntryOf(index, row) is { } entry)
-                    Put(index, entry.Key, value: null);
+                else if (!_table.Indexes[i].IsPrimary)
+                    PutEntry(_table.Indexes[i], key, row, deletes: true);
             }
         }
     }
@@ -263,7 +266,7 @@ internal sealed class TableWriter
                 }
 
                 foreach (StoredEntry change in inverted.ChangesOf(row, key))
-                    _store.WriteDerived(change.Key, change.Value);
+                    PutDerived(change.Key, change.Value);
                 continue;
             }
 
@@ -301,14 +304,26 @@ internal sealed class TableWriter
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
         if (index.VectorOf(row).IsNull)
             return false;
-        _store.WriteDerived(_store.TakeNoteKey(index, rowKey), []);
+        PutDerived(_store.TakeNoteKey(index, rowKey), []);
         return true;
     }
 
     private void PutEntries(InvertedLayout index, byte[] rowKey, SqlValue[] row, bool deletes)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
-        index.AddEntries(row, rowKey, (key, value) => _store.WriteDerived(key.ToArray(), deletes ? null : value.ToArray()));
+        index.AddEntries(row, rowKey, (key, value) => PutDerived(new PackedWrite(key, deletes ? [] : value, deletes)));
+    }
+
+    // An entry that needs no lock goes from the encoder straight into the write buffer.
+    private void PutEntry(TableIndex index, byte[] rowKey, SqlValue[] row, bool deletes)
+    {
+        using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
+        if (!Storage.LayoutOf(index).TryMakeEntry(row, rowKey, out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value))
+            return;
+        if (index.IsUnique)
+            Put(index, key.ToArray(), deletes ? null : value.ToArray());
+        else
+            PutDerived(new PackedWrite(key, deletes ? [] : value, deletes));
     }
 
     // A later statement may delete the chunks of a large value, so the journal has the value itself.
@@ -323,7 +338,7 @@ internal sealed class TableWriter
         {
             OldKey = UniqueKeys.IsSame(key, oldKey) ? null : oldKey,
             Old = old,
-            IsFirstOfKey = !_store.Transaction.Writes.Contains(key),
+            IsFirstOfKey = _load is null && !_store.Transaction.Writes.Contains(key),
             IsFirstOfOldKey = !UniqueKeys.IsSame(key, oldKey) && !_store.Transaction.Writes.Contains(oldKey),
         };
 
@@ -339,13 +354,13 @@ internal sealed class TableWriter
         if (RowEncoding.HasLargeValues(old) || RowEncoding.HasLargeValues(value))
         {
             foreach (StoredEntry chunk in LargeValueLayout.ChangesOf(key, old, value, _moved))
-                _store.WriteDerived(chunk.Key, chunk.Value);
+                PutDerived(chunk.Key, chunk.Value);
             _moved.Clear();
         }
 
         _run.View.NoteWritten(key, value);
         if (old is null && _table.PrimaryKey.IsHidden && Storage.UniqueIndexes.Length == 0 && Exclusions is null)
-            _store.Write(key, value, isNewHidden: true);
+            PutUnique(key, value, isNewHidden: true);
         else
             Put(_table.PrimaryKey, key, value);
         return value;
@@ -355,11 +370,29 @@ internal sealed class TableWriter
     {
         if (!index.IsUnique)
         {
-            _store.WriteDerived(key, value);
+            PutDerived(key, value);
             return;
         }
 
-        _store.Write(key, value);
+        PutUnique(key, value, isNewHidden: false);
         _keys?.NoteWritten(key, value);
+    }
+
+    private void PutUnique(byte[] key, byte[]? value, bool isNewHidden)
+    {
+        if (_load is null)
+            _store.Write(key, value, isNewHidden);
+        else
+            PutDerived(key, value);
+    }
+
+    private void PutDerived(byte[] key, byte[]? value) => PutDerived(new PackedWrite(key, value, isDelete: value is null));
+
+    private void PutDerived(in PackedWrite write)
+    {
+        if (_load is null)
+            _store.WriteDerived(write);
+        else
+            _load.Put(write);
     }
 }

@@ -21,7 +21,7 @@ internal readonly record struct RowConflict(TableIndex Index, byte[] Key, byte[]
 /// writes. Each row is therefore checked against the rows before it, as in PostgreSQL. A row's own key is always locked before its index
 /// entries, which follow in the order of the indexes.
 /// </remarks>
-internal sealed class UniqueKeys(Table table, IWriteRun run)
+internal sealed class UniqueKeys(Table table, IWriteRun run, ITableLoad? load = null)
 {
     // A thread keeps the collections of a batch up to this size.
     private const int SpareKeysMax = 4_096;
@@ -192,9 +192,10 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
 
     private async ValueTask<RowLockResult[]> LockListedAsync(List<KeyToLock> keys, bool stopsAtDuplicate)
     {
-        RowLockResult[] results = keys.Count == 0 ? [] : await run.Transaction.Rows
-            .LockAsync(keys, Timestamp.Max, knowsValues: false, stopsAtDuplicate, run.Cancellation).ConfigureAwait(false);
-        if (Storage.OutdatedUniqueIndexes.Length + OfWriter.Length > 0)
+        RowLockResult[] results = keys.Count == 0 ? [] : load is not null ? await ReadAsync(load, keys).ConfigureAwait(false)
+            : await run.Transaction.Rows.LockAsync(keys, Timestamp.Max, knowsValues: false, stopsAtDuplicate, run.Cancellation)
+                .ConfigureAwait(false);
+        if (load is null && Storage.OutdatedUniqueIndexes.Length + OfWriter.Length > 0)
         {
             await OutdatedEntries.CompleteAsync(
                 table, Storage.OutdatedUniqueIndexes.Select(Storage.LayoutOf).Concat(OfWriter), keys, results, run).ConfigureAwait(false);
@@ -214,6 +215,11 @@ internal sealed class UniqueKeys(Table table, IWriteRun run)
             Spare<List<KeyToLock>>.Return(keys);
         return results;
     }
+
+    // No other transaction knows the table, so its keys need no locks.
+    private async ValueTask<RowLockResult[]> ReadAsync(ITableLoad loaded, List<KeyToLock> keys) => Array.ConvertAll(
+        await loaded.GetManyAsync(keys.ConvertAll<ReadOnlyMemory<byte>>(static key => key.Item.Key), run.Cancellation).ConfigureAwait(false),
+        static value => new RowLockResult(value is null ? RowLockOutcome.Absent : RowLockOutcome.Present, value));
 
     /// <summary>Finds the keys that were freed after the snapshot, which still has the old rows there.</summary>
     private async ValueTask NoteFreedKeysAsync(List<KeyToLock> keys, RowLockResult[] results)

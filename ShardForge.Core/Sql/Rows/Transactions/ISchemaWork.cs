@@ -1,6 +1,6 @@
+using ShardForge.Replication.Protocol;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.Tables;
-using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Rows.Transactions;
 
@@ -36,7 +36,13 @@ internal interface ISchemaWork
 /// <summary>Writes rows in bulk into a table that only one transaction can see.</summary>
 internal interface ITableLoad
 {
-    ValueTask InsertAsync(Table table, List<SqlValue[]> rows, List<SqlValue[]> shown, IWriteRun run);
+    /// <summary>Has a <see cref="TableWriter"/> insert a batch, which calls the next two methods.</summary>
+    ValueTask InsertAsync(Table table, List<NewRow> rows, IWriteRun run);
+
+    /// <summary>Reads keys as they are after all earlier batches.</summary>
+    ValueTask<byte[]?[]> GetManyAsync(IReadOnlyList<ReadOnlyMemory<byte>> keys, CancellationToken cancellationToken);
+
+    void Put(in PackedWrite write);
 
     /// <inheritdoc cref="ISchemaWork.SettleAsync"/>
     ValueTask SettleAsync(CancellationToken cancellationToken);

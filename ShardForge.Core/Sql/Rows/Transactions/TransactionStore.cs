@@ -1,6 +1,7 @@
 using System.Buffers.Binary;
 using System.Collections.Immutable;
 using ShardForge.Common;
+using ShardForge.Replication.Protocol;
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows.CatalogStore;
@@ -376,20 +377,29 @@ internal sealed class TransactionStore : StoreView
             (Uncommitted ??= new UncommittedCatalog(this)).Put(key, value);
     }
 
+    /// <inheritdoc cref="WriteDerived(byte[], byte[])"/>
+    public void WriteDerived(in PackedWrite write)
+    {
+        if (CatalogRows.Contains(write.Key))
+            WriteDerived(write.Key.ToArray(), write.CopyValue());
+        else
+            Transaction.Put(write);
+    }
+
     /// <inheritdoc cref="DatabaseTables.Place"/>
     public byte[] Place(byte[] key) => Database.IsDefault ? key : DatabaseTables.Place(Database, key);
 
     /// <summary>Begins a batch of row changes, after staging the earlier ones if they take too much memory (R84).</summary>
     /// <remarks>A batch relies on what its locks have read back, so a function that it calls stages nothing.</remarks>
-    public async ValueTask<OpenBatch> BeginBatchAsync(List<SqlValue[]> rows, CancellationToken cancellationToken)
+    public async ValueTask<OpenBatch> BeginBatchAsync(List<SqlValue[]> rows, CancellationToken cancellationToken, bool mayOverlap = true)
     {
-        await MakeRoomAsync(rows, mayOverlap: true, cancellationToken).ConfigureAwait(false);
+        await MakeRoomAsync(rows, mayOverlap, cancellationToken).ConfigureAwait(false);
         _openBatches++;
         return new OpenBatch(this);
     }
 
     /// <summary>Stages the earlier rows if that is due, and waits until the node has memory for the writes of some more.</summary>
-    public async ValueTask MakeRoomAsync(List<SqlValue[]> rows, bool mayOverlap, CancellationToken cancellationToken)
+    private async ValueTask MakeRoomAsync(List<SqlValue[]> rows, bool mayOverlap, CancellationToken cancellationToken)
     {
         // A round that overlaps the statement holds a copy of the rows, so it would free nothing yet.
         bool isShort = Transaction.IsShortOfMemory;
