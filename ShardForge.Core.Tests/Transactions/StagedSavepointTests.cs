@@ -76,7 +76,8 @@ internal sealed class StagedSavepointTests
                 if (record.MayBegin == records.ContainsKey(call.Shard) || request.Writes.Skip(1).Any(each => !record.Covers(each.Key.Span)))
                     return Refusal;
                 records[call.Shard] = record;
-                staged.AddRange(request.Writes.Skip(1).SelectMany(static each => SentWrites.Of(each).Select(write => (each.Key.ToArray(), write))));
+                staged.AddRange(request.Writes.Skip(1)
+                    .SelectMany(static each => SentWrites.Of(each).Select(write => (each.Key.ToArray(), write))));
                 return null;
             }
 

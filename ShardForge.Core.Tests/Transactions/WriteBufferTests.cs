@@ -58,6 +58,7 @@ internal sealed class WriteBufferTests
             .. new byte[random.Next(4) * 7], .. random.GetItems<byte>([0, 1, 255], random.Next(5)),
         ];
 
-        static string Show(byte[] key, byte[]? value) => $"{Convert.ToHexString(key)}={(value is null ? "null" : Convert.ToHexString(value))}";
+        static string Show(byte[] key, byte[]? value) =>
+            $"{Convert.ToHexString(key)}={(value is null ? "null" : Convert.ToHexString(value))}";
     }
 }

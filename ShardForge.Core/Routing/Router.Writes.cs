@@ -34,7 +34,8 @@ internal sealed partial class Router
 
     // A statement or an import would have to repeat much work after a refusal. Its last attempt comes early enough to name the cause.
     private static bool WaitsAtFullQueue(ShardRequest request, Deadline deadline) => request is WriteRequest write
-        && (deadline.IsPatient || write.IsStaging || write.Writes.CountBytes() > LargeWriteBytes) && deadline.Remaining > s_lastAttemptBefore;
+        && (deadline.IsPatient || write.IsStaging || write.Writes.CountBytes() > LargeWriteBytes)
+        && deadline.Remaining > s_lastAttemptBefore;
 
     // A later write of one of its keys makes a transaction fail with a conflict (R12), so SQL needs no marker. A transaction on user keys
     // does, because a range delete writes nothing for a key that is still absent.

@@ -404,7 +404,7 @@ internal sealed class ClientTransaction
         _writes.Put(key.ToArray(), value?.ToArray(), lifeMilliseconds);
     }
 
-    /// <summary>Buffers a copy of a write, and waits while the node's memory for transactions is short. A failure undoes the write.</summary>
+    /// <summary>Buffers a write, and waits while the node's memory for transactions is short. A failure undoes the write.</summary>
     /// <remarks>The write is buffered before the wait, so a caller that starts several and awaits them later keeps their order.</remarks>
     public ValueTask PutAsync(
         ReadOnlyMemory<byte> key, ReadOnlyMemory<byte>? value, long lifeMilliseconds, CancellationToken cancellationToken)

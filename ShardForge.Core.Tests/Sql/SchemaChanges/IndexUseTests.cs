@@ -140,7 +140,8 @@ public sealed class IndexUseTests
             entries.Add(page.Run);
         }
 
-        Assert.That(Enumerable.Range(0, entries.Count).Select(i => (int)entries.Run.Read(i).Value[0]), Is.EqualTo(Enumerable.Range(0, 200)));
+        Assert.That(Enumerable.Range(0, entries.Count).Select(i => (int)entries.Run.Read(i).Value[0]),
+            Is.EqualTo(Enumerable.Range(0, 200)));
         Assert.That(entries.Bytes, Is.LessThan(100_000));
     }
 }

@@ -8,8 +8,8 @@ namespace ShardForge.Replication.RowLocks;
 /// The order of grants is PostgreSQL's. A request that no holder conflicts with is granted at once, even past those that wait. The others
 /// are served in order of arrival, except that a holder who wants a stronger mode does not queue behind anybody.
 /// <para>Nobody else asks for most new keys, or for most rows of a large statement. So ascending keys stay together as a
-/// <see cref="LockRun"/>, and any other new key only points to its owner. A key gets a <see cref="LockedKey"/> with a grant and a queue when
-/// a second request comes to it (<see cref="FindLocked"/>).</para>
+/// <see cref="LockRun"/>, and any other new key only points to its owner. A key gets a <see cref="LockedKey"/> with a grant and a queue
+/// when a second request comes to it (<see cref="FindLocked"/>).</para>
 /// <para>There is no timer. If a request conflicts with a holder that has been silent for <paramref name="ownerLife"/>, the nodes are
 /// asked whether it is still open (R102).</para>
 /// </remarks>

@@ -75,8 +75,9 @@ internal sealed class TransactionRowLocks
     /// <summary>Returns the claim on a key, and the array under which it is kept if there is one.</summary>
     public KeyClaim Find(ReadOnlySpan<byte> key, out byte[]? kept)
     {
-        _claims.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out kept, out KeyClaim claim);
-        return claim;
+        kept = null;
+        return _claims.Count > 0 && _claims.GetAlternateLookup<ReadOnlySpan<byte>>().TryGetValue(key, out kept, out KeyClaim claim)
+            ? claim : default;
     }
 
     public (byte[] Key, KeyClaim Claim)[] FindAll(RowLockItem[] items) => Array.ConvertAll(items, item => (item.Key, Find(item.Key)));

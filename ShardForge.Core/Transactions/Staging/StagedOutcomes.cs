@@ -57,8 +57,8 @@ internal sealed class StagedOutcomes(TransactionContext context)
         {
             StagedTransaction outcome =
                 new() { Id = id, Phase = commit.IsZero ? StagedPhase.Ended : StagedPhase.Committed, Commit = commit };
-            await new StagingRound(context, outcome, start: null, context.StartBackground).RunAsync(reach?.Slots ?? SlotRange.All, KeysToStage.None)
-                .ConfigureAwait(false);
+            await new StagingRound(context, outcome, start: null, context.StartBackground)
+                .RunAsync(reach?.Slots ?? SlotRange.All, KeysToStage.None).ConfigureAwait(false);
             return true;
         }
         catch (Exception error) when (IsTransient(error))

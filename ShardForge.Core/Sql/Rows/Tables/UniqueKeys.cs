@@ -218,7 +218,8 @@ internal sealed class UniqueKeys(Table table, IWriteRun run, ITableLoad? load = 
 
     // No other transaction knows the table, so its keys need no locks.
     private async ValueTask<RowLockResult[]> ReadAsync(ITableLoad loaded, List<KeyToLock> keys) => Array.ConvertAll(
-        await loaded.GetManyAsync(keys.ConvertAll<ReadOnlyMemory<byte>>(static key => key.Item.Key), run.Cancellation).ConfigureAwait(false),
+        await loaded.GetManyAsync(keys.ConvertAll<ReadOnlyMemory<byte>>(static key => key.Item.Key), run.Cancellation)
+            .ConfigureAwait(false),
         static value => new RowLockResult(value is null ? RowLockOutcome.Absent : RowLockOutcome.Present, value));
 
     /// <summary>Finds the keys that were freed after the snapshot, which still has the old rows there.</summary>
