@@ -9,7 +9,14 @@ internal static class Varint
 {
     public const int Bytes32Max = 5, Bytes64Max = 10;
 
-    public static int Write(Span<byte> target, uint number) => Write(target, (ulong)number);
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public static int Write(Span<byte> target, uint number)
+    {
+        if (number >= 0x80)
+            return Write(target, (ulong)number);
+        target[0] = (byte)number;
+        return 1;
+    }
 
     public static int Write(Span<byte> target, ulong number)
     {

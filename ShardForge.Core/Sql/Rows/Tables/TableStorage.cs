@@ -172,17 +172,6 @@ internal sealed class TableStorage
         InvertedOf(index)?.EntriesOf(row) ?? (EntryOf(index, row) is { } entry ? [entry] : []);
 
     /// <summary>
-    /// Computes the index maintenance for replacing a row. The old row is null for an insert, and the new row is null for a delete.
-    /// </summary>
-    /// <returns>The key to delete and the entry to write, each null if it is not needed.</returns>
-    public (byte[]? Gone, StoredEntry? Written) ChangeOf(TableIndex index, SqlValue[]? old, SqlValue[]? row)
-    {
-        StoredEntry? before = old is null ? null : EntryOf(index, old), after = row is null ? null : EntryOf(index, row);
-        return before is { } was && after is { } now && was.Key.AsSpan().SequenceEqual(now.Key)
-            ? (null, was.Value.AsSpan().SequenceEqual(now.Value) ? null : after) : (before?.Key, after);
-    }
-
-    /// <summary>
     /// Returns the guard key, which is written only when a row gives up its values in a unique index. A serializable transaction that
     /// references the row validates this key at commit, so other updates of the row do not conflict.
     /// </summary>

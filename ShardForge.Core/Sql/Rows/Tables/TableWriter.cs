@@ -31,6 +31,8 @@ internal readonly record struct NewRow(byte[] Key, SqlValue[] Values, SqlValue[]
 /// </remarks>
 internal sealed class TableWriter
 {
+    private const int StackEntryBytes = 256;
+
     private readonly Table _table;
     private readonly IWriteRun _run;
     private readonly TransactionStore _store;
@@ -270,14 +272,27 @@ internal sealed class TableWriter
                 continue;
             }
 
-            if (index.IsPrimary || Storage.LayoutOf(index).IsUntouched(row.Old, row.New))
-                continue;
-            (byte[]? gone, StoredEntry? written) = Storage.ChangeOf(index, row.Old, row.New);
-            if (gone is not null)
-                Put(index, gone, value: null);
-            if (written is { } entry)
-                Put(index, entry.Key, entry.Value);
+            if (!index.IsPrimary && !Storage.LayoutOf(index).IsUntouched(row.Old, row.New))
+                ChangeEntry(index, key, row);
         }
+    }
+
+    private void ChangeEntry(TableIndex index, byte[] rowKey, ChangedRow row)
+    {
+        IndexLayout layout = Storage.LayoutOf(index);
+        bool had = layout.TryMakeEntry(row.Old, row.Key, out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value);
+
+        // The next entry overwrites this one.
+        int bytes = key.Length + value.Length;
+        Span<byte> copy = bytes <= StackEntryBytes ? stackalloc byte[bytes] : new byte[bytes];
+        key.CopyTo(copy);
+        value.CopyTo(copy[key.Length..]);
+        ReadOnlySpan<byte> oldKey = copy[..key.Length], oldValue = copy[key.Length..];
+        bool has = layout.TryMakeEntry(row.New, rowKey, out key, out value), keepsKey = had && has && key.SequenceEqual(oldKey);
+        if (had && !keepsKey)
+            PutEntry(index, new PackedWrite(oldKey, [], isDelete: true));
+        if (has && !(keepsKey && value.SequenceEqual(oldValue)))
+            PutEntry(index, new PackedWrite(key, value));
     }
 
     /// <summary>Call before a row takes a key. If the transaction has written that key, the row that had it is gone.</summary>
@@ -314,16 +329,20 @@ internal sealed class TableWriter
         index.AddEntries(row, rowKey, (key, value) => PutDerived(new PackedWrite(key, deletes ? [] : value, deletes)));
     }
 
-    // An entry that needs no lock goes from the encoder straight into the write buffer.
     private void PutEntry(TableIndex index, byte[] rowKey, SqlValue[] row, bool deletes)
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(_run.Cancellation);
-        if (!Storage.LayoutOf(index).TryMakeEntry(row, rowKey, out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value))
-            return;
+        if (Storage.LayoutOf(index).TryMakeEntry(row, rowKey, out ReadOnlySpan<byte> key, out ReadOnlySpan<byte> value))
+            PutEntry(index, new PackedWrite(key, deletes ? [] : value, deletes));
+    }
+
+    // An entry that needs no lock goes from the encoder straight into the write buffer.
+    private void PutEntry(TableIndex index, in PackedWrite entry)
+    {
         if (index.IsUnique)
-            Put(index, key.ToArray(), deletes ? null : value.ToArray());
+            PutUnique(entry.Key.ToArray(), entry.CopyValue());
         else
-            PutDerived(new PackedWrite(key, deletes ? [] : value, deletes));
+            PutDerived(entry);
     }
 
     // A later statement may delete the chunks of a large value, so the journal has the value itself.
@@ -359,31 +378,18 @@ internal sealed class TableWriter
         }
 
         _run.View.NoteWritten(key, value);
-        if (old is null && _table.PrimaryKey.IsHidden && Storage.UniqueIndexes.Length == 0 && Exclusions is null)
-            PutUnique(key, value, isNewHidden: true);
-        else
-            Put(_table.PrimaryKey, key, value);
+        PutUnique(key, value, isNewHidden: old is null && _table.PrimaryKey.IsHidden && Storage.UniqueIndexes is [] && Exclusions is null);
         return value;
     }
 
-    private void Put(TableIndex index, byte[] key, byte[]? value)
-    {
-        if (!index.IsUnique)
-        {
-            PutDerived(key, value);
-            return;
-        }
-
-        PutUnique(key, value, isNewHidden: false);
-        _keys?.NoteWritten(key, value);
-    }
-
-    private void PutUnique(byte[] key, byte[]? value, bool isNewHidden)
+    private void PutUnique(byte[] key, byte[]? value, bool isNewHidden = false)
     {
         if (_load is null)
             _store.Write(key, value, isNewHidden);
         else
             PutDerived(key, value);
+        if (!isNewHidden)
+            _keys?.NoteWritten(key, value);
     }
 
     private void PutDerived(byte[] key, byte[]? value) => PutDerived(new PackedWrite(key, value, isDelete: value is null));

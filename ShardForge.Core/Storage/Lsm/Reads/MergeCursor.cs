@@ -16,6 +16,9 @@ internal sealed class MergeCursor : EntryCursor
     private int _cursorCount, _count;
     private bool _backward;
 
+    // The better child of the top, as long as only the top has moved, or 0. The keys of one table begin alike, so each comparison counts.
+    private int _runnerUp;
+
     public MergeCursor(EntryCursor[] cursors)
     {
         _cursors = cursors;
@@ -160,7 +163,7 @@ internal sealed class MergeCursor : EntryCursor
         else
         {
             // The exhausted cursor leaves the heap until the next seek.
-            (_heap[0], _heap[_count]) = (_heap[_count], top);
+            (_heap[0], _heap[_count], _runnerUp) = (_heap[_count], top, 0);
         }
 
         SiftDown(0);
@@ -169,8 +172,7 @@ internal sealed class MergeCursor : EntryCursor
 
     private void Rebuild(bool backward)
     {
-        _backward = backward;
-        _count = 0;
+        (_backward, _count, _runnerUp) = (backward, 0, 0);
         foreach (EntryCursor cursor in Cursors)
         {
             if (!cursor.IsValid)
@@ -199,10 +201,14 @@ internal sealed class MergeCursor : EntryCursor
             int child = (2 * index) + 1;
             if (child >= _count)
                 break;
+            if (_runnerUp > 0)
+                child = _runnerUp;
+            else if (child + 1 < _count && Above(_heap[child + 1], _heap[child]))
+                child++;
             EntryCursor best = _heap[child];
-            if (child + 1 < _count && Above(_heap[child + 1], best))
-                best = _heap[++child];
-            if (!Above(best, moved))
+            bool stays = !Above(best, moved);
+            _runnerUp = stays && index == 0 ? child : 0;
+            if (stays)
                 break;
             _heap[index] = best;
             index = child;

@@ -53,7 +53,7 @@ internal sealed class BlockBuilder(int restartInterval) : IDisposable
     {
         Invariant.Check(IsEmpty || EntryTrailer.Compare(LastKey, _trailers[^1], key, trailer) < 0);
         int shared = 0;
-        bool isRestart = _trailers.Count % _restartInterval == 0;
+        bool isRestart = _trailers.Count == _restarts.Count * _restartInterval;
         if (isRestart)
             _restarts.Add(_buffer.Count);
         else
