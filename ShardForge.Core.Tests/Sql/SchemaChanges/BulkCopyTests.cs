@@ -68,6 +68,15 @@ public sealed class BulkCopyTests
             """).StateAsync(), Is.EqualTo(state));
     }
 
+    [Test]
+    public async Task A_duplicate_comes_before_the_failing_index_expression_of_a_later_row([Values("begin;", "")] string begin)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 2 });
+        await using ShardForgeConnection session =
+            await node.OpenAsync($"{begin} create table t (id int primary key, n int); create unique index on t ((100 / n))");
+        Assert.That(await session.RunAsync("insert into t values (1, 1), (1, 2), (3, 0)").StateAsync(), Is.EqualTo("23505"));
+    }
+
     [Category("Slow")]
     [Test]
     public async Task Loads_of_two_tables_follow_nested_savepoints_deletes_and_duplicates([Range(1, 3)] int seed)

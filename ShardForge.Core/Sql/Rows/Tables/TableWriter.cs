@@ -1,4 +1,4 @@
-using System.Runtime.InteropServices;
+using System.Runtime.ExceptionServices;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.RowLocks;
 using ShardForge.Sql.Catalog;
@@ -69,10 +69,11 @@ internal sealed class TableWriter
         // Locking stops at a duplicate key. If its holder turns out to give that key up, the remaining rows are locked again.
         for (int next = 0; next < rows.Count;)
         {
-            Action? releaseRest = Exclusions is null ? null : PrepareRelease(rows, next);
+            List<KeyToLock> keys = Keys.ListNew(rows, next, out (int Row, ExceptionDispatchInfo Error)? failure);
+            Action? releaseRest = Exclusions is null ? null : PrepareRelease(keys);
             try
             {
-                await Keys.LockNewAsync(CollectionsMarshal.AsSpan(rows)[next..]).ConfigureAwait(false);
+                await Keys.LockListedAsync(keys, stopsAtDuplicate: true).ConfigureAwait(false);
             }
             catch (Exception error) when (error is SqlException or OperationCanceledException && _store.Rows.Awaited is { } awaited)
             {
@@ -89,6 +90,8 @@ internal sealed class TableWriter
                     break;
                 }
 
+                if (failure?.Row == next)
+                    failure.Value.Error.Throw();
                 Insert(rows[next]);
                 if (Exclusions is not null && await Exclusions.CheckAsync(rows[next].Key, rows[next].Values,
                     rows.Skip(next + 1).Select(static row => row.Values), releaseRest).ConfigureAwait(false))
@@ -108,11 +111,10 @@ internal sealed class TableWriter
         rows.FirstOrDefault(row => Keys.KeysOfNew(row.Key, row.Values).Any(key => UniqueKeys.IsSame(key, awaited)), rows[^1]);
 
     /// <summary>Returns the action that unlocks the keys of the rows that are still unwritten, which a waiting row must not hold.</summary>
-    private Action PrepareRelease(List<NewRow> rows, int first)
+    private Action PrepareRelease(List<KeyToLock> keys)
     {
         TransactionRowLocks locks = _store.Transaction.Rows;
-        (byte[] Key, KeyClaim Claim)[] before =
-            [.. rows.Skip(first).SelectMany(row => Keys.KeysOfNew(row.Key, row.Values)).Select(key => (key, locks.Find(key)))];
+        (byte[] Key, KeyClaim Claim)[] before = [.. keys.Select(key => (key.Item.Key, locks.Find(key.Item.Key)))];
         return () => locks.Restore(before.Where(each => !_store.Transaction.Writes.Contains(each.Key)));
     }
 

@@ -1,3 +1,4 @@
+using System.Runtime.ExceptionServices;
 using ShardForge.Common;
 using ShardForge.Replication;
 using ShardForge.Replication.RowLocks;
@@ -176,21 +177,31 @@ internal sealed class UniqueKeys(Table table, IWriteRun run, ITableLoad? load = 
         return LockListedAsync(keys, stopsAtDuplicate);
     }
 
-    /// <summary>Locks and reads the <see cref="KeysOfNew"/> of some rows, up to the first duplicate.</summary>
-    public ValueTask<RowLockResult[]> LockNewAsync(ReadOnlySpan<NewRow> rows)
+    /// <summary>Lists the <see cref="KeysOfNew"/> of the rows from a position on, up to the first key that cannot be computed.</summary>
+    /// <remarks>That error is only returned, because an earlier row may still wait or fail.</remarks>
+    public List<KeyToLock> ListNew(List<NewRow> rows, int first, out (int Row, ExceptionDispatchInfo Error)? failure)
     {
         List<KeyToLock> keys = Spare<List<KeyToLock>>.Take();
-        keys.EnsureCapacity(rows.Length * (Indexes.Length + (table.PrimaryKey.IsHidden ? 0 : 1)));
-        foreach (NewRow row in rows)
+        keys.EnsureCapacity((rows.Count - first) * (Indexes.Length + (table.PrimaryKey.IsHidden ? 0 : 1)));
+        failure = null;
+        for (int at = first; at < rows.Count && failure is null; at++)
         {
-            for (int next = -1; NextKeyOfNew(row.Key, row.Values, among: null, ref next) is { } key;)
-                keys.Add(ToLock(key, RowLockKeep.IfAbsent));
+            try
+            {
+                for (int next = -1; NextKeyOfNew(rows[at].Key, rows[at].Values, among: null, ref next) is { } key;)
+                    keys.Add(ToLock(key, RowLockKeep.IfAbsent));
+            }
+            catch (SqlException error)
+            {
+                failure = (at, ExceptionDispatchInfo.Capture(error));
+            }
         }
 
-        return LockListedAsync(keys, stopsAtDuplicate: true);
+        return keys;
     }
 
-    private async ValueTask<RowLockResult[]> LockListedAsync(List<KeyToLock> keys, bool stopsAtDuplicate)
+    /// <summary>Like <see cref="LockAsync"/> for the keys of <see cref="ListNew"/>, whose list must not be used afterwards.</summary>
+    public async ValueTask<RowLockResult[]> LockListedAsync(List<KeyToLock> keys, bool stopsAtDuplicate)
     {
         RowLockResult[] results = keys.Count == 0 ? [] : load is not null ? await ReadAsync(load, keys).ConfigureAwait(false)
             : await run.Transaction.Rows.LockAsync(keys, Timestamp.Max, knowsValues: false, stopsAtDuplicate, run.Cancellation)
