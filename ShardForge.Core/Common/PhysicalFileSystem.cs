@@ -85,6 +85,9 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
     /// </summary>
     internal static SafeFileHandle? TryTakeDescriptor() => Native.TryOpenNothing();
 
+    /// <summary>The number of descriptors that a Unix process may have, or 0 if it is not known.</summary>
+    internal static long DescriptorLimit => Native.ReadDescriptorLimit();
+
     public bool FileExists(string path) => File.Exists(path);
 
     public bool DirectoryExists(string path) => Directory.Exists(path);
@@ -338,6 +341,9 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
         [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
         private static partial int Control(SafeFileHandle file, int command);
 
+        [LibraryImport("libc", EntryPoint = "getrlimit")]
+        private static partial int GetLimit(int resource, Span<nuint> softAndHard);
+
         [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
         private static partial int Sync(SafeFileHandle file);
 
@@ -392,6 +398,13 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
                 throw new IOException(
                     $"Cannot open the directory {path}: {Marshal.GetLastPInvokeErrorMessage()}.", Marshal.GetLastPInvokeError());
             return new SafeFileHandle(descriptor, ownsHandle: true);
+        }
+
+        // RLIMIT_NOFILE is 7 on Linux, and 8 on macOS and the BSDs.
+        public static long ReadDescriptorLimit()
+        {
+            Span<nuint> limits = stackalloc nuint[2];
+            return GetLimit(OperatingSystem.IsLinux() ? 7 : 8, limits) == 0 ? (long)Math.Min(limits[0], int.MaxValue) : 0;
         }
 
         public static SafeFileHandle? TryOpenNothing()

@@ -23,6 +23,9 @@ internal static class SpareDescriptors
     /// <summary>Enough for eight threads that start at the same moment.</summary>
     private const int CountHeld = 16;
 
+    /// <summary>So many descriptors are not used up between two checks.</summary>
+    private const int Plenty = 8_192;
+
     /// <summary>
     /// The interval between checks during a shortage. A check briefly takes all free descriptors, which could make a thread start fail, so
     /// it must be rare.
@@ -32,24 +35,15 @@ internal static class SpareDescriptors
     private static readonly Lock s_gate = new();
     private static readonly Stack<SafeFileHandle> s_held = new(CountHeld + 1);
     private static volatile bool s_areShort;
+    private static bool s_seesExceptions;
     private static long s_lookedAt;
 
     /// <summary>Whether descriptors have run out. The free ones are then for the runtime, and no file may be opened.</summary>
     public static bool AreShort => s_areShort;
 
-    /// <summary>Takes the reserve and keeps it until <see cref="Release"/>.</summary>
-    public static void Hold()
-    {
-        if (OperatingSystem.IsWindows())
-            return;
-        Look();
-
-        // Any code in the process that runs out gets an exception. A first-chance handler sees it before that code can catch it and ask the
-        // pool for a thread.
-        AppDomain.CurrentDomain.FirstChanceException += OnException;
-    }
-
-    /// <summary>Checks whether a descriptor is available beyond the reserve, and updates <see cref="AreShort"/>.</summary>
+    /// <summary>
+    /// Takes the reserve until <see cref="Release"/>, and sets <see cref="AreShort"/> if no descriptor is available beyond it.
+    /// </summary>
     public static void Look()
     {
         if (OperatingSystem.IsWindows())
@@ -66,32 +60,45 @@ internal static class SpareDescriptors
                 {
                     GiveBackLocked();
                     s_areShort |= wasWhole;
+                    SeeExceptionsLocked(true);
                     return;
                 }
 
                 s_held.Push(descriptor);
             }
 
-            s_held.Pop().Dispose();
+            using SafeFileHandle lowest = s_held.Pop();
             s_areShort = false;
+            SeeExceptionsLocked(PhysicalFileSystem.DescriptorLimit - lowest.DangerousGetHandle() < Plenty);
         }
     }
 
     /// <summary>Releases the reserve.</summary>
     public static void Release()
     {
-        AppDomain.CurrentDomain.FirstChanceException -= OnException;
         lock (s_gate)
         {
+            SeeExceptionsLocked(false);
             GiveBackLocked();
             s_areShort = false;
         }
     }
 
-    // The runtime passes null if the heap is full. An exception from here would be raised here again, until the stack overflows.
-    private static void OnException(object? sender, FirstChanceExceptionEventArgs? args)
+    // Any code in the process that runs out gets an exception. A first-chance handler sees it before that code can catch it and ask the
+    // pool for a thread. But the runtime allocates for each call of a handler, and on a full heap that raises exceptions until the stack
+    // overflows. So there is a handler only while descriptors may run out.
+    private static void SeeExceptionsLocked(bool isWanted)
     {
-        if (!s_areShort && args is not null && Faults.IsLackOfDescriptors(args.Exception))
+        if (isWanted && !s_seesExceptions)
+            AppDomain.CurrentDomain.FirstChanceException += OnException;
+        else if (!isWanted && s_seesExceptions)
+            AppDomain.CurrentDomain.FirstChanceException -= OnException;
+        s_seesExceptions = isWanted;
+    }
+
+    private static void OnException(object? sender, FirstChanceExceptionEventArgs args)
+    {
+        if (!s_areShort && Faults.IsLackOfDescriptors(args.Exception))
             Look();
     }
 

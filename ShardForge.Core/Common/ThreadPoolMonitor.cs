@@ -96,7 +96,7 @@ internal sealed class ThreadPoolMonitor : IDisposable
         PoolGrowth growth = new(usual);
         Probe probe = new();
         int minimum = usual;
-        SpareDescriptors.Hold();
+        SpareDescriptors.Look();
         TimeSpan processorTime = default;
         long lookedAt = 0, endedCount = 0;
         while (!IsOver(minimum, usual))
