@@ -91,11 +91,16 @@ public sealed class SqlFullDiskTests
             """);
         FaultyFileSystem disk = cluster.FilesOf(0);
         disk.CapacityBytes -= disk.GetFreeBytes("/");
+
+        // A flush or a compaction after the load may make room again after the first refusal.
         string? state = null;
         for (int i = 0; i < 2_000 && state is null; i++)
-            state = await RunAsync(connection, "insert into ballast select repeat(g::text, 8000) from generate_series(1, 8) g");
+        {
+            if (await RunAsync(connection, "insert into ballast select repeat(g::text, 8000) from generate_series(1, 8) g") is not null)
+                state = await RunAsync(connection, $"insert into t values ({-i}, '[0,0]')");
+        }
 
-        Assert.That(await RunAsync(connection, "insert into t values (0, '[0,0]')"), Is.EqualTo("53100"));
+        Assert.That(state, Is.EqualTo("53100"));
         Assert.That(await RunAsync(connection, $"delete from t where id <= {rows}"), Is.Null);
         Assert.That(await connection.AskAsync("select count(*) from (select from t order by v <-> '[0,0]' limit 20) n"), Is.EqualTo(10));
     }
