@@ -62,6 +62,14 @@ internal static class SuiteTests
         AssemblyLoadContext.Default.ResolvingUnmanagedDll += static (_, name) =>
             s_files.Select(file => Path.Combine(Path.GetDirectoryName(file)!, "runtimes", "linux-x64", "native", $"lib{name}.so"))
                 .Select(static path => NativeLibrary.TryLoad(path, out nint handle) ? handle : 0).FirstOrDefault(static each => each != 0);
+
+        // Some tests have a variable's value in their names, and a worker, which must find the same names, has no variables.
+        foreach (string variable in Environment.GetEnvironmentVariables().Keys)
+        {
+            if (variable.StartsWith("SHARDFORGE_", StringComparison.Ordinal))
+                Environment.SetEnvironmentVariable(variable, null);
+        }
+
         Randomizer.InitialSeed = 1;
         Dictionary<string, Test> all = s_files.SelectMany(TestsOf)
             .Select(static test => (Name: test.FullName[Root.Length..], Test: test))
