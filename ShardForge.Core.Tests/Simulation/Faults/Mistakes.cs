@@ -64,7 +64,10 @@ internal static class Mistakes
     /// </remarks>
     public static Task GoBackTogetherAsync(Nemesis nemesis) => nemesis.QuietlyAsync(async () =>
     {
+        // The second volumes would claim the chain of scheduled backups, and the first would then rightly ask for an administrator.
         World world = nemesis.World;
+        if (world.Plan.Workloads.Contains("schedule", StringComparer.Ordinal))
+            return;
         await world.UntilHealthyAsync();
         using IDisposable fault = nemesis.Begin(Effects.Outage, "All storage nodes are copied, run on, and go back to the copies");
         IDisposable[] applications = KillAndKeepDown([.. world.Clients]);
