@@ -46,6 +46,8 @@ public sealed class PlacementRuleTests
     }
 
     [Test]
+    [Category("Slow")]
+    [NonParallelizable]
     public async Task A_replica_that_has_moved_away_frees_its_memory()
     {
         await using ShardForgeTestCluster cluster = await StartAsync(static node => $"rack={"abc"[node]}");
@@ -58,6 +60,7 @@ public sealed class PlacementRuleTests
 
         await UntilServedAsync(() => cluster[0].Settings.SetAsync("replica.forbid", "rack=c"));
 
+        await UntilAsync(() => !cluster[2].Node.Replicas.Any(), Patience, "the replicas have left");
         await UntilAsync(() =>
         {
             GC.Collect();
