@@ -63,6 +63,7 @@ internal static class Acceptor
                     continue;
                 }
 
+                SpareDescriptors.Note(error);
                 failed?.Invoke(error);
                 Thread.Sleep(RetryMilliseconds);
             }

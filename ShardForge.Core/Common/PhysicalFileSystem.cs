@@ -43,9 +43,17 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
 
         // Only a FileStream can set the permissions of a file as it creates it.
         const FileShare Share = FileShare.ReadWrite | FileShare.Delete;
-        if (fileMode != FileMode.Open)
-            Permissions.Open(path, fileMode, Share).Dispose();
-        return new PhysicalFile(path, File.OpenHandle(path, FileMode.Open, access, Share));
+        try
+        {
+            if (fileMode != FileMode.Open)
+                Permissions.Open(path, fileMode, Share).Dispose();
+            return new PhysicalFile(path, File.OpenHandle(path, FileMode.Open, access, Share));
+        }
+        catch (IOException error)
+        {
+            SpareDescriptors.Note(error);
+            throw;
+        }
     }
 
     public IFile OpenDirect(string path)
@@ -84,9 +92,6 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
     /// Opens a placeholder file descriptor on Unix. Returns null if descriptors have run out; any other error gives an invalid handle.
     /// </summary>
     internal static SafeFileHandle? TryTakeDescriptor() => Native.TryOpenNothing();
-
-    /// <summary>The number of descriptors that a Unix process may have, or 0 if it is not known.</summary>
-    internal static long DescriptorLimit => Native.ReadDescriptorLimit();
 
     public bool FileExists(string path) => File.Exists(path);
 
@@ -341,9 +346,6 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
         [LibraryImport("libc", EntryPoint = "fcntl", SetLastError = true)]
         private static partial int Control(SafeFileHandle file, int command);
 
-        [LibraryImport("libc", EntryPoint = "getrlimit")]
-        private static partial int GetLimit(int resource, Span<nuint> softAndHard);
-
         [LibraryImport("libc", EntryPoint = "fsync", SetLastError = true)]
         private static partial int Sync(SafeFileHandle file);
 
@@ -398,13 +400,6 @@ internal sealed partial class PhysicalFileSystem : IFileSystem, IVolumes, IReadQ
                 throw new IOException(
                     $"Cannot open the directory {path}: {Marshal.GetLastPInvokeErrorMessage()}.", Marshal.GetLastPInvokeError());
             return new SafeFileHandle(descriptor, ownsHandle: true);
-        }
-
-        // RLIMIT_NOFILE is 7 on Linux, and 8 on macOS and the BSDs.
-        public static long ReadDescriptorLimit()
-        {
-            Span<nuint> limits = stackalloc nuint[2];
-            return GetLimit(OperatingSystem.IsLinux() ? 7 : 8, limits) == 0 ? (long)Math.Min(limits[0], int.MaxValue) : 0;
         }
 
         public static SafeFileHandle? TryOpenNothing()

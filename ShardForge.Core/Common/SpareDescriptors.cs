@@ -1,5 +1,4 @@
 using System.Diagnostics;
-using System.Runtime.ExceptionServices;
 using Microsoft.Win32.SafeHandles;
 
 namespace ShardForge.Common;
@@ -17,14 +16,13 @@ namespace ShardForge.Common;
 /// A process that never had that many keeps no reserve, and opens files for as long as it can. There is one reserve per process, which
 /// <see cref="ThreadPoolMonitor"/> maintains. An application that takes every free descriptor takes the released ones too. On Windows
 /// nothing is held.
+/// <para>A shortage that only the application meets is found by the next check. A <c>FirstChanceException</c> handler would see it at once,
+/// but the runtime allocates for each call of one, and on a full heap that raises exceptions until the stack overflows.</para>
 /// </remarks>
 internal static class SpareDescriptors
 {
     /// <summary>Enough for eight threads that start at the same moment.</summary>
     private const int CountHeld = 16;
-
-    /// <summary>So many descriptors are not used up between two checks.</summary>
-    private const int Plenty = 8_192;
 
     /// <summary>
     /// The interval between checks during a shortage. A check briefly takes all free descriptors, which could make a thread start fail, so
@@ -35,7 +33,6 @@ internal static class SpareDescriptors
     private static readonly Lock s_gate = new();
     private static readonly Stack<SafeFileHandle> s_held = new(CountHeld + 1);
     private static volatile bool s_areShort;
-    private static bool s_seesExceptions;
     private static long s_lookedAt;
 
     /// <summary>Whether descriptors have run out. The free ones are then for the runtime, and no file may be opened.</summary>
@@ -60,16 +57,26 @@ internal static class SpareDescriptors
                 {
                     GiveBackLocked();
                     s_areShort |= wasWhole;
-                    SeeExceptionsLocked(true);
                     return;
                 }
 
                 s_held.Push(descriptor);
             }
 
-            using SafeFileHandle lowest = s_held.Pop();
+            s_held.Pop().Dispose();
             s_areShort = false;
-            SeeExceptionsLocked(PhysicalFileSystem.DescriptorLimit - lowest.DangerousGetHandle() < Plenty);
+        }
+    }
+
+    /// <summary>Checks at once if an error says that descriptors have run out, before its handling can ask the pool for a thread.</summary>
+    public static void Note(Exception error)
+    {
+        if (!Faults.IsLackOfDescriptors(error))
+            return;
+        lock (s_gate)
+        {
+            if (s_held.Count > 0)
+                Look();
         }
     }
 
@@ -78,28 +85,9 @@ internal static class SpareDescriptors
     {
         lock (s_gate)
         {
-            SeeExceptionsLocked(false);
             GiveBackLocked();
             s_areShort = false;
         }
-    }
-
-    // Any code in the process that runs out gets an exception. A first-chance handler sees it before that code can catch it and ask the
-    // pool for a thread. But the runtime allocates for each call of a handler, and on a full heap that raises exceptions until the stack
-    // overflows. So there is a handler only while descriptors may run out.
-    private static void SeeExceptionsLocked(bool isWanted)
-    {
-        if (isWanted && !s_seesExceptions)
-            AppDomain.CurrentDomain.FirstChanceException += OnException;
-        else if (!isWanted && s_seesExceptions)
-            AppDomain.CurrentDomain.FirstChanceException -= OnException;
-        s_seesExceptions = isWanted;
-    }
-
-    private static void OnException(object? sender, FirstChanceExceptionEventArgs args)
-    {
-        if (!s_areShort && Faults.IsLackOfDescriptors(args.Exception))
-            Look();
     }
 
     private static void GiveBackLocked()

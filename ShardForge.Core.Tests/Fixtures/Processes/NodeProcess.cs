@@ -69,7 +69,7 @@ internal sealed class NodeProcess : IAsyncDisposable
         if (postgresPort is not null)
             start.Environment["NODEHOST_POSTGRES_PORT"] = $"{postgresPort}";
         if (heapBytes is not null)
-            start.Environment["DOTNET_GCHeapHardLimit"] = $"{heapBytes:X}";
+            LimitLikeASmallContainer(start, heapBytes.Value);
         if (allowsPartitions)
             start.Environment["NODEHOST_PARTITIONS"] = "1";
         start.ArgumentList.Add(Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"));
@@ -235,6 +235,16 @@ internal sealed class NodeProcess : IAsyncDisposable
             lock (_errors)
                 _errors.AppendLine(line);
         }
+    }
+
+    private static void LimitLikeASmallContainer(ProcessStartInfo start, long heapBytes)
+    {
+        start.Environment["DOTNET_GCHeapHardLimit"] = $"{heapBytes:X}";
+        if (OperatingSystem.IsWindows())
+            return;
+        foreach (string argument in new[] { "-c", "ulimit -n 1024; exec \"$0\" \"$@\"", start.FileName })
+            start.ArgumentList.Add(argument);
+        start.FileName = "/bin/sh";
     }
 
     private static long Number(string word) => long.Parse(word, CultureInfo.InvariantCulture);
