@@ -83,15 +83,17 @@ internal sealed class MemoryQueue(MemoryAccount all)
     {
         try
         {
-            while (true)
+            for (long tickedAt = Stopwatch.GetTimestamp(); ; tickedAt = Stopwatch.GetTimestamp())
             {
                 await waiter.Task.WaitAsync(s_tick, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 cancellationToken.ThrowIfCancellationRequested();
                 if (waiter.Task.IsCompleted)
                     return;
                 check();
-                if (IsFirst(waiter))
-                    NoteRelease(owner: 0);
+                if (!IsFirst(waiter))
+                    continue;
+                ForgiveLateness(tickedAt);
+                NoteRelease(owner: 0);
             }
         }
         catch
@@ -140,6 +142,14 @@ internal sealed class MemoryQueue(MemoryAccount all)
         }
 
         due?.ForEach(static waiter => waiter.TrySetResult());
+    }
+
+    // What has delayed this tick, such as a pause of the process or the pool's queue, has kept the holder from writing too.
+    private void ForgiveLateness(long tickedAt)
+    {
+        long now = Stopwatch.GetTimestamp(), movedAt = Volatile.Read(ref _movedAt);
+        long late = now - tickedAt - (long)(s_tick.TotalSeconds * Stopwatch.Frequency);
+        Interlocked.CompareExchange(ref _movedAt, Math.Min(now, movedAt + Math.Max(0, late)), movedAt);
     }
 
     private bool IsFirst(Waiter waiter)
