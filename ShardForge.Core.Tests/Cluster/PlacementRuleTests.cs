@@ -116,6 +116,24 @@ public sealed class PlacementRuleTests
         await UntilServedAsync(async () => Assert.That(await cluster[1].GetStringAsync("k"), Is.EqualTo("v")));
     }
 
+    [Category("Slow")]
+    [Test]
+    public async Task A_dead_node_is_replaced_although_no_leader_of_the_metadata_group_lasts_for_the_set_time()
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(Mortal with { Nodes = 4, ShardCount = 2 });
+        await UntilServedAsync(() => cluster[0].Settings.SetAsync("node.replace-after", "5s"));
+        await cluster.KillAsync(1);
+
+        using CancellationTokenSource limit = new(Patience);
+        for (; ShardsOn(cluster[0], "node-2").Any(); await Task.Delay(1_000, limit.Token))
+        {
+            if (cluster[0].GetStatus().Metadata!.LeaderNodeId is [.., ('1' or '3' or '4') and char leader])
+                await cluster[leader - '1'].Node.TransferLeadershipAsync();
+        }
+
+        Assert.That(cluster[0].GetStatus().Shards.Select(static shard => shard.Replicas.Count), Is.All.EqualTo(3));
+    }
+
     // The label must not be a zone. Labels arrive one node at a time, and the planner would start moves to even out the zones meanwhile.
     private static async Task<ShardForgeTestCluster> StartAsync(Func<int, string> labelOf)
     {

@@ -64,6 +64,10 @@ internal sealed class PlacementLoop(
                         break;
                 }
             }
+            else if (MayLeadNext(seen))
+            {
+                FindGone(seen);
+            }
             else
             {
                 _deadSince.Clear();
@@ -78,8 +82,11 @@ internal sealed class PlacementLoop(
         }
     }
 
+    // A follower counts too, or each election would begin the wait for a dead node again. Without a majority, it may be the one cut off.
+    private bool MayLeadNext(ClusterState state) => client.Replica is not null
+        && state.MetadataGroup.Replicas.Count(voter => client.IsReachable(voter.NodeId)) > state.MetadataGroup.Replicas.Count / 2;
+
     /// <summary>Finds the nodes that are unreachable, and for how long.</summary>
-    /// <remarks>The time counts only while this node leads the metadata group, since otherwise it may be the one that is cut off.</remarks>
     private Dictionary<string, TimeSpan> FindGone(ClusterState state)
     {
         Dictionary<string, TimeSpan> gone = new(StringComparer.Ordinal);
