@@ -71,6 +71,25 @@ public sealed class TestClusterTests
     }
 
     [Category("Slow")]
+    [TestCase(4, 3, false)]
+    [TestCase(3, 2, true)]
+    public async Task Nodes_restart_one_by_one_after_all_were_down_although_replicas_had_moved(int nodes, int replicationFactor, bool stops)
+    {
+        await using ShardForgeTestCluster cluster =
+            await ShardForgeTestCluster.StartAsync(new() { Nodes = nodes, ReplicationFactor = replicationFactor });
+        await cluster[0].PutAsync("k", "v");
+        await cluster.AddNodeAsync();
+        await cluster[0].UntilHealthyAsync();
+
+        for (int node = 0; node < cluster.Count; node++)
+            await (stops ? cluster.StopAsync(node) : cluster.KillAsync(node));
+        for (int node = 0; node < cluster.Count; node++)
+            await cluster.RestartAsync(node);
+
+        Assert.That(await cluster[0].GetStringAsync("k"), Is.EqualTo("v"));
+    }
+
+    [Category("Slow")]
     [Test]
     public async Task Killing_all_nodes_at_once_loses_no_acknowledged_write(
         [Values("lsm", "sqlite", "memory")] string engine, [Values] bool powerCut)

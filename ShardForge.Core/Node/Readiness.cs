@@ -31,15 +31,16 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
     /// <summary>
     /// Completes when the leaders of the selected shards answer, and the timestamp oracle too if the metadata group is selected.
     /// </summary>
-    public async Task WaitForLeadersAsync(Func<ShardRoute, bool> isWanted, CancellationToken cancellationToken)
+    /// <param name="isWanted">Selects a group, and is asked again after each probe that has failed.</param>
+    /// <param name="cancellationToken">Cancels the wait.</param>
+    public Task WaitForLeadersAsync(Func<ShardRoute, bool> isWanted, CancellationToken cancellationToken)
     {
         ClusterState state = core.Metadata.State;
-        List<Task> waits = [.. maps.Of(state).Shards.Where(isWanted).Select(shard => WaitForLeaderAsync(shard.Shard, cancellationToken))];
-        if (isWanted(
-            new ShardRoute(ShardId.Metadata, SlotRange.All, state.MetadataGroup.Epoch,
-                [.. state.MetadataGroup.Replicas.Select(static replica => replica.NodeId)])))
-            waits.Add(WaitForOracleAsync(cancellationToken));
-        await Task.WhenAll(waits).ConfigureAwait(false);
+        ShardRoute oracle = new(ShardId.Metadata, SlotRange.All, state.MetadataGroup.Epoch,
+            [.. state.MetadataGroup.Replicas.Select(static replica => replica.NodeId)]);
+        return Task.WhenAll(maps.Of(state).Shards.Where(isWanted)
+            .Select(shard => WaitForLeaderAsync(shard.Shard, () => isWanted(shard), cancellationToken))
+            .Append(WaitForOracleAsync(() => isWanted(oracle), cancellationToken)));
     }
 
     /// <summary>Completes when the timestamp oracle and the leader of the catalog's shard answer, which every statement needs.</summary>
@@ -57,7 +58,7 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
         {
             await Task.WhenAll(maps.Of(core.Metadata.State).Shards.Select(async shard =>
             {
-                await WaitForLeaderAsync(shard.Shard, waiting.Token).ConfigureAwait(false);
+                await WaitForLeaderAsync(shard.Shard, static () => true, waiting.Token).ConfigureAwait(false);
                 waiting.CancelAfter(patience);
             })).ConfigureAwait(false);
         }
@@ -94,14 +95,14 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
         core.ThrowIfRejected();
     }
 
-    /// <summary>Completes when the shard's leader answers this node.</summary>
-    private async Task WaitForLeaderAsync(ShardId shard, CancellationToken cancellationToken)
+    /// <summary>Completes when the shard's leader answers this node, or the shard is no longer wanted.</summary>
+    private async Task WaitForLeaderAsync(ShardId shard, Func<bool> isWanted, CancellationToken cancellationToken)
     {
         await _probes.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
             bool isReached = await TryReachLeaderAsync(shard, cancellationToken).ConfigureAwait(false);
-            while (!isReached)
+            while (!isReached && isWanted())
                 isReached = await RetryAsync(shard, cancellationToken).ConfigureAwait(false);
         }
         finally
@@ -191,9 +192,9 @@ internal sealed class Readiness(NodeCore core, ShardMaps maps, ReplicaFaults fau
             : core.Config.Members.Where(member => !core.IsThisNode(member.Key)).Select(static member => member.Value);
     }
 
-    private async Task WaitForOracleAsync(CancellationToken cancellationToken)
+    private async Task WaitForOracleAsync(Func<bool> isWanted, CancellationToken cancellationToken)
     {
-        while (true)
+        while (isWanted())
         {
             using Deadline deadline = new(ProbeLimit, TimeProvider.System, cancellationToken, core.Stopping);
             try

@@ -3,6 +3,7 @@ using System.Net;
 using System.Security.Cryptography;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
+using ShardForge.Consensus.Members;
 using ShardForge.Metadata;
 using ShardForge.Network;
 using ShardForge.Node;
@@ -16,8 +17,8 @@ namespace ShardForge.Testing;
 /// An in-process cluster for tests, with fault injection. It owns its ports and directories, and disposing it removes them. Thread-safe.
 /// </summary>
 /// <remarks>
-/// <para>A node serves when it is up and reaches a leader of every shard that has a majority of its replicas up. Kill, PowerCut and Stop
-/// of a dead node do nothing.</para>
+/// <para>A node serves when it is up and reaches a leader of every shard that has a majority of its replicas up, if the metadata group
+/// has one too. Kill, PowerCut and Stop of a dead node do nothing.</para>
 /// <para>The nodes are set up with <see cref="ShardForgeConfig.StorageNodes"/>. At each start, a node gets a list with itself and all
 /// storage nodes that have not been removed.</para>
 /// <para>A kill simulates a process crash: data passed to the operating system survives, and data in the process is lost. A power cut also
@@ -331,12 +332,13 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
     /// <summary>The list that an operator would give a node that starts now: its own entry, and all others that are not removed.</summary>
     private string StorageNodesFor(TestNode starting)
     {
-        TestNode[] nodes = _nodes;
-        ClusterState? state = nodes.Select(static node => node.LastKnown).MaxBy(static known => known?.Version);
-        return string.Join(',', nodes
+        ClusterState? state = FindNewestState();
+        return string.Join(',', _nodes
             .Where(node => !node.IsClient && (node == starting || state?.FindNode(NameOf(node.Index)) is not { IsRemoved: true }))
             .Select(static node => $"{NameOf(node.Index)}={node.Address}"));
     }
+
+    private ClusterState? FindNewestState() => _nodes.Select(static node => node.LastKnown).MaxBy(static known => known?.Version);
 
     private TestNode NewNode(int index, IPEndPoint? address)
     {
@@ -401,18 +403,21 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         return _nodes[node];
     }
 
-    /// <summary>Whether a majority of a shard's replicas is on nodes that are up.</summary>
-    private bool HasMajorityUp(ShardRoute shard)
-    {
-        int up = 0;
-        foreach (TestNode node in _nodes)
-        {
-            if (node.Cluster is not null && node.Pause.Resumed is null && shard.Nodes.Contains(NameOf(node.Index)))
-                up++;
-        }
+    /// <summary>Whether a group can get a leader that serves, for which it needs the timestamp oracle too.</summary>
+    /// <remarks>A restarted node's own route may be older than the last move.</remarks>
+    private bool CanLead(ShardRoute route) => FindNewestState() is { } state && state.FindGroup(route.Shard) is { } group
+        && HasMajorityUp(group) && HasMajorityUp(state.MetadataGroup);
 
-        return up > shard.Nodes.Count / 2;
+    // Raft may have made a change that the metadata group does not know of yet.
+    private bool HasMajorityUp(GroupInfo group)
+    {
+        string[] nodes = [.. group.Replicas.Select(static replica => replica.NodeId)];
+        return HasMajorityUp(nodes) && (group.Change is not { Replica.NodeId: string changed } change
+            || HasMajorityUp([.. change.Kind == MemberChange.Add ? nodes.Union([changed]) : nodes.Except([changed])]));
     }
+
+    private bool HasMajorityUp(IReadOnlyList<string> names) => names.Count / 2
+        < _nodes.Count(node => node.Cluster is not null && node.Pause.Resumed is null && names.Contains(NameOf(node.Index)));
 
     private enum EndOfNode
     {
@@ -517,7 +522,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
             try
             {
                 await node.WaitUntilBroughtUpAsync(limit.Token).ConfigureAwait(false);
-                await node.WaitForLeadersAsync(owner.HasMajorityUp, limit.Token).ConfigureAwait(false);
+                await node.WaitForLeadersAsync(owner.CanLead, limit.Token).ConfigureAwait(false);
                 if (IsClient)
                     await node.Transactions.LockLease!.BeginAsync().WaitAsync(limit.Token).ConfigureAwait(false);
                 await node.Monitor.SettleAsync(limit.Token).ConfigureAwait(false);
