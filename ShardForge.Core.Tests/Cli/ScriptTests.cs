@@ -115,6 +115,24 @@ public sealed class ScriptTests
         Assert.That((await ToolRun.CallAsync("a\nb\n", ["sql", "copy t from stdin", "--data", node.Data])).Error, Is.EqualTo("COPY 2\n"));
     }
 
+    [TestCase("utf-8", new byte[] { 0xFC })]
+    [TestCase("utf-16", new byte[] { 0x00, 0xD8 })]
+    public async Task Piped_input_runs_up_to_the_line_with_invalid_bytes_and_names_it(string name, byte[] invalid)
+    {
+        await using Node node = await Node.OpenAsync();
+        await node.ReadAsync(Table);
+        Encoding encoding = Encoding.GetEncoding(name);
+        string valid = string.Concat(Enumerable.Range(0, 50).Select(static i => $"insert into t values ('ü{i}');\n"));
+        byte[] input = [.. encoding.Preamble, .. encoding.GetBytes($"{valid}insert into t values ('M"), .. invalid,
+            .. encoding.GetBytes("ller');\ninsert into t values ('after');\n")];
+
+        ToolRun run = await ToolRun.CallAsync(input, ["sql", "--data", node.Data]);
+
+        Assert.That(run.Code, Is.EqualTo(ExitCode.Failed));
+        Assert.That(run.Error, Does.Contain($"Line 51 is not valid {name.ToUpperInvariant()}"));
+        Assert.That(await node.ReadAsync("select count(*) from t"), Is.EqualTo("50\n"));
+    }
+
     [Test]
     public async Task Copy_takes_many_chunks_and_loads_nothing_if_its_data_fails()
     {

@@ -12,10 +12,12 @@ internal sealed record ToolRun(int Code, string Output, string Error)
     /// <summary>Runs the command in this process as a script would, with no terminal attached.</summary>
     public static Task<ToolRun> CallAsync(params string[] arguments) => CallAsync("", arguments);
 
-    public static async Task<ToolRun> CallAsync(string input, string[] arguments)
+    public static Task<ToolRun> CallAsync(string input, string[] arguments) => CallAsync(Encoding.UTF8.GetBytes(input), arguments);
+
+    public static async Task<ToolRun> CallAsync(byte[] input, string[] arguments)
     {
         StringWriter output = new(), error = new();
-        await using ToolConsole console = new() { Input = new MemoryStream(Encoding.UTF8.GetBytes(input)), Output = output, Error = error };
+        await using ToolConsole console = new() { Input = new MemoryStream(input), Output = output, Error = error };
         int code = await Tool.RunAsync(arguments, console);
         return new ToolRun(code, output.ToString(), error.ToString());
     }

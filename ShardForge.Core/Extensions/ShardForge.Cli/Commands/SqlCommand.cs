@@ -128,7 +128,7 @@ internal static partial class SqlCommand
     {
         SqlShell? shell = null;
         bool isEdited = session.Console is { IsTerminal: true, CanAsk: true } && EditedLines.IsSupported;
-        using StreamReader input = new(session.Console.Input, TextEncoding.Utf8, leaveOpen: true);
+        using StreamReader input = new(session.Console.Input, TextEncoding.Marking(TextEncoding.Utf8), leaveOpen: true);
         ILineSource lines = isEdited ? new EditedLines(() => (shell?.Names ?? []).Concat(s_words), StatementHistory.OfUser())
             : new PlainLines(input);
         string cluster = (await target.Admin.GetStatusAsync(cancellationToken)).Cluster;

@@ -75,13 +75,9 @@ internal sealed class InputText : IDisposable
     /// <summary>Returns the error for the user, with the line of the first invalid bytes.</summary>
     public InvalidDataException Explain(DecoderFallbackException error)
     {
-        // This Unicode noncharacter does not occur in real text.
-        const string Invalid = "\uFDD0";
-        Encoding marking = (Encoding)Encoding.Clone();
-        marking.DecoderFallback = new DecoderReplacementFallback(Invalid);
-        using TextReader reader = Read(marking);
+        using TextReader reader = Read(TextEncoding.Marking(Encoding));
         int line = 1;
-        while (reader.ReadLine() is { } text && !text.Contains(Invalid, StringComparison.Ordinal))
+        while (reader.ReadLine() is { } text && !text.Contains(TextEncoding.Invalid, StringComparison.Ordinal))
             line++;
         return new InvalidDataException($"Line {line} is not valid {Encoding.WebName.ToUpperInvariant()}"
             + (_markBytes > 0 ? ", although the file's byte order mark says so: the file is cut off or corrupt." : $". {Rule}"), error);

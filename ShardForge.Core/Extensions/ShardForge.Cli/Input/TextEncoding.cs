@@ -7,6 +7,9 @@ namespace ShardForge.Cli.Input;
 /// <summary>Finds the encoding that a user or a dump has named. It throws for invalid bytes.</summary>
 internal static partial class TextEncoding
 {
+    /// <summary>A Unicode noncharacter, which does not occur in real text.</summary>
+    public const string Invalid = "\uFDD0";
+
     public static Encoding Utf8 { get; } = new UTF8Encoding(encoderShouldEmitUTF8Identifier: true, throwOnInvalidBytes: true);
 
     public static Option<string?> CreateOption() => new("--encoding")
@@ -18,6 +21,14 @@ internal static partial class TextEncoding
     /// <exception cref="UsageException">The encoding is unknown.</exception>
     public static Encoding Find(string name) => TryFind(name) ?? throw new UsageException(
         $"'{name}' is not a known encoding. Write utf-8, utf-16, windows-1252, iso-8859-2 or the like.");
+
+    /// <summary>Returns a copy that decodes invalid bytes as <see cref="Invalid"/>, so that their line can be found.</summary>
+    public static Encoding Marking(Encoding encoding)
+    {
+        Encoding marking = (Encoding)encoding.Clone();
+        marking.DecoderFallback = new DecoderReplacementFallback(Invalid);
+        return marking;
+    }
 
     /// <summary>Returns the encoding named by a line such as <c>SET client_encoding = 'LATIN1'</c>, or null if there is none.</summary>
     public static Encoding? FindDeclared(string text) =>

@@ -21,6 +21,7 @@ internal interface ILineSource
 internal sealed class PlainLines(TextReader reader) : ILineSource
 {
     private readonly StringBuilder _line = new();
+    private int _number;
 
     public bool IsInteractive => false;
 
@@ -40,7 +41,17 @@ internal sealed class PlainLines(TextReader reader) : ILineSource
                 break;
         }
 
-        return _line.Length == 0 ? null : _line.ToString();
+        // A pipe is read only once, so its reader marks invalid bytes, and all lines before them still run.
+        string line = _line.ToString();
+        _number++;
+        if (reader is StreamReader { CurrentEncoding: { DecoderFallback: DecoderReplacementFallback mark } encoding }
+            && line.Contains(mark.DefaultString, StringComparison.Ordinal))
+        {
+            throw new InvalidDataException($"Line {_number} is not valid {encoding.WebName.ToUpperInvariant()}. The statements that end "
+                + "before it have run. Give the others to '--file -' with --encoding.");
+        }
+
+        return line.Length == 0 ? null : line;
     }
 
     public Task RunAsync(Func<CancellationToken, Task> statement, CancellationToken cancellationToken) => statement(cancellationToken);

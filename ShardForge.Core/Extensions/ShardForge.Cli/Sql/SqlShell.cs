@@ -40,10 +40,6 @@ internal sealed class SqlShell : IAsyncDisposable
         {
             await FailAsync($"shardforge: {error.Message} The rest of the input was not run.");
         }
-        catch (DecoderFallbackException)
-        {
-            await FailAsync("shardforge: The input is not UTF-8. Give '--file -' with --encoding. The rest of the input was not run.");
-        }
 
         if (_writer.IsInTransaction)
             await FailAsync("The transaction that was open has no COMMIT, and was rolled back.");
