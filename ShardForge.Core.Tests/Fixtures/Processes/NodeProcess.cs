@@ -62,14 +62,14 @@ internal sealed class NodeProcess : IAsyncDisposable
             RedirectStandardError = true,
             UseShellExecute = false,
         };
+        if (heapBytes is not null)
+            LimitLikeASmallContainer(start, heapBytes.Value);
         start.ArgumentList.Add("exec");
         engine?.AddTo(start);
         if (sharesDirectory)
             start.Environment["NODEHOST_SHARE_DIRECTORY"] = "1";
         if (postgresPort is not null)
             start.Environment["NODEHOST_POSTGRES_PORT"] = $"{postgresPort}";
-        if (heapBytes is not null)
-            LimitLikeASmallContainer(start, heapBytes.Value);
         if (allowsPartitions)
             start.Environment["NODEHOST_PARTITIONS"] = "1";
         start.ArgumentList.Add(Path.Combine(AppContext.BaseDirectory, "ShardForge.NodeHost.dll"));

@@ -93,10 +93,11 @@ public sealed class SqlFullDiskTests
         disk.CapacityBytes -= disk.GetFreeBytes("/");
 
         // A flush or a compaction after the load may make room again after the first refusal.
+        const string Incompressible = "insert into ballast select string_agg(md5(random()::text), '') from generate_series(1, 2000)";
         string? state = null;
         for (int i = 0; i < 2_000 && state is null; i++)
         {
-            if (await RunAsync(connection, "insert into ballast select repeat(g::text, 8000) from generate_series(1, 8) g") is not null)
+            if (await RunAsync(connection, Incompressible) is not null)
                 state = await RunAsync(connection, $"insert into t values ({-i}, '[0,0]')");
         }
 
