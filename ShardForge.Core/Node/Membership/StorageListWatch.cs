@@ -23,7 +23,7 @@ internal sealed class StorageListWatch(NodeCore core)
     public IEnumerable<HealthProblem> FindProblems() => core.Config.Role.List.Count == 0 ? [] : FindAbsent()
         .Select(listed => HealthProblem.Degraded(HealthProblemKinds.NodeGone, listed.Name,
             $"StorageNodes of node {core.NodeId} names {listed}, which has not joined the cluster.",
-            "Start it, or take it out of the list."));
+            "Start it, or take it out of the list if it has been removed or is not wanted."));
 
     // Every node asks for a health report, so a search of all nodes for each entry would grow with the cube of their number.
     private IEnumerable<ListedNode> FindAbsent()
