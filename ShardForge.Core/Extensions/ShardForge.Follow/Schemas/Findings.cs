@@ -20,8 +20,12 @@ internal sealed class Findings(bool acceptsDifferences)
 
     public void Note(string text) => _notes.Add(text);
 
-    public FollowCheck ToCheck() => acceptsDifferences
-        ? new([.. _problems.Distinct()], [.. _differences.Concat(_notes).Distinct()])
-        : new([.. _problems.Concat(_differences.Select(static text => $"{text.TrimEnd('.')}. {Consent}")).Distinct()],
-            [.. _notes.Distinct()]);
+    public FollowCheck ToCheck()
+    {
+        // What is a problem too cannot be accepted.
+        IEnumerable<string> differences = _differences.Except(_problems);
+        return acceptsDifferences
+            ? new([.. _problems.Distinct()], [.. differences.Union(_notes)])
+            : new([.. _problems.Union(differences.Select(static text => $"{text.TrimEnd('.')}. {Consent}"))], [.. _notes.Distinct()]);
+    }
 }

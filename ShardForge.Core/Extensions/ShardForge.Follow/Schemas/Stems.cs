@@ -122,8 +122,11 @@ internal sealed partial class Stems
                 chosen.Add(row[0]!);
             }
 
-            int score = vectors.SelectMany(LexemesOf).Sum(lexeme => _lexemes.Contains(lexeme) ? 1 : -1);
-            best = score > best.Score ? (row[0], score) : best;
+            // Vectors that were written by hand fit no configuration, except for single letters by chance.
+            string[] lexemes = [.. vectors.SelectMany(LexemesOf)];
+            int score = lexemes.Sum(lexeme => _lexemes.Contains(lexeme) ? 1 : -1);
+            if (score > best.Score && Array.Exists(lexemes, lexeme => lexeme.Length > "'a'".Length && _lexemes.Contains(lexeme)))
+                best = (row[0], score);
         }
 
         return best.Name is null || chosen.Contains(best.Name) ? chosen : [.. chosen, best.Name];
