@@ -104,8 +104,13 @@ public sealed class Level7Tests
         (MixedCluster stored, _) = await StoredCluster.OpenAsync("retained", s_release, s_nodes, static async old =>
         {
             await old["n1"].AskAsync<bool>("fill 300 1000000");
+            await old.UntilAsync("n3", static report => report.Problems.Count == 0, "is healthy");
             await old.StopAsync("n3");
             await old["n1"].AskAsync<bool>("fill 150 1000001");
+
+            // Entries are retained only when they leave the node log, which takes a flush.
+            await old["n1"].AskAsync<bool>("compact");
+            await old["n2"].AskAsync<bool>("compact");
             await MixedCluster.UntilAsync(() => Task.FromResult(HasRetainedLog(old)), "a log is retained");
             return "";
         });
