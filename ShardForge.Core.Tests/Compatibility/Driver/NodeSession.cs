@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Net;
+using System.Security.Cryptography;
 using System.Text.Json;
 using Microsoft.Extensions.Configuration;
 using ShardForge.Hosting;
@@ -24,7 +25,7 @@ namespace ShardForge.Tests.Compatibility;
 /// </code></remarks>
 internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : IAsyncDisposable
 {
-    private const int SnapshotInstalled = 3005;
+    private const int ShardSnapshotInstalled = 5006;
     private readonly AdminCommands _admin = new(node);
     private ClientWork? _work;
 
@@ -90,8 +91,8 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
                 return await work.StopAsync();
             case "content":
                 return await session.ReadContentAsync();
-            case "fill":
-                await session.FillAsync(Number(words[1]), Number(words[2]));
+            case "fill" or "noise":
+                await session.FillAsync(Number(words[1]), Number(words[2]), isRandom: words[0] == "noise");
                 return true;
             case "split":
                 return await Repeated.UntilDoneAsync(() => session.Node.SplitShardAsync(SampleValue.Bytes(words[1])));
@@ -118,12 +119,12 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
         return content;
     });
 
-    private async Task FillAsync(int count, int bytes)
+    private async Task FillAsync(int count, int bytes, bool isRandom)
     {
         for (int value = 0; value < count; value++)
         {
-            byte[] key = SampleValue.Bytes(FormattableString.Invariant($"fill/{value:0000}")), content = SampleValue.Bytes(
-                SampleValue.Long(bytes, value));
+            byte[] key = SampleValue.Bytes(FormattableString.Invariant($"fill/{value:0000}"));
+            byte[] content = isRandom ? RandomNumberGenerator.GetBytes(bytes) : SampleValue.Bytes(SampleValue.Long(bytes, value));
             await Repeated.UntilDoneAsync(() => node.PutAsync(key, content));
         }
     }
@@ -137,7 +138,7 @@ internal sealed class NodeSession(ShardForgeCluster node, EventCount events) : I
             status.Shards.Count(shard => shard.Replicas.Any(replica => replica.NodeId == node.NodeId)),
             status.Shards.Count,
             status.Nodes.Count(static member => member.IsConnected || member.IsLocal),
-            events.Of(SnapshotInstalled),
+            events.Of(ShardSnapshotInstalled),
             status.Problems,
             status.FeatureLevel);
     }

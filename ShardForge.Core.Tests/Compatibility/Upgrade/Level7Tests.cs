@@ -103,14 +103,11 @@ public sealed class Level7Tests
     {
         (MixedCluster stored, _) = await StoredCluster.OpenAsync("retained", s_release, s_nodes, static async old =>
         {
-            await old["n1"].AskAsync<bool>("fill 300 1000000");
+            // A shard retains up to three quarters of its size on disk, so its values must not compress.
+            await old["n1"].AskAsync<bool>("noise 300 1000000");
             await old.UntilAsync("n3", static report => report.Problems.Count == 0, "is healthy");
             await old.StopAsync("n3");
-            await old["n1"].AskAsync<bool>("fill 150 1000001");
-
-            // Entries are retained only when they leave the node log, which takes a flush.
-            await old["n1"].AskAsync<bool>("compact");
-            await old["n2"].AskAsync<bool>("compact");
+            await old["n1"].AskAsync<bool>("noise 150 1000001");
             await MixedCluster.UntilAsync(() => Task.FromResult(HasRetainedLog(old)), "a log is retained");
             return "";
         });
