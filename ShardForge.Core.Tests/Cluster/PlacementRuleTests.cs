@@ -60,7 +60,7 @@ public sealed class PlacementRuleTests
 
         await UntilServedAsync(() => cluster[0].Settings.SetAsync("replica.forbid", "rack=c"));
 
-        await UntilAsync(() => !cluster[2].Node.Replicas.Any(), Patience, "the replicas have left");
+        await UntilAsync(() => cluster[2].Node.Replicas.Count == 0, Patience, "the replicas have left");
         await UntilAsync(() =>
         {
             GC.Collect();
