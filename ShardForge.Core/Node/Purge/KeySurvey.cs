@@ -18,13 +18,15 @@ internal sealed class KeySurvey(NodeCore core)
     private static readonly TimeSpan s_look = TimeSpan.FromMilliseconds(10);
 
     private volatile Count? _last;
+    private volatile int _era;
 
     private IFileSystem Files => core.Location.Files;
 
     /// <summary>Returns the stored bytes under each key, or nothing for a node without encryption. Thread-safe.</summary>
     public IReadOnlyDictionary<string, long> CountBytes()
     {
-        if (_last is { } last && Stopwatch.GetElapsedTime(last.EndedAt) < ReuseFactor * last.Took)
+        int era = _era;
+        if (_last is { } last && last.Era == era && Stopwatch.GetElapsedTime(last.EndedAt) < ReuseFactor * last.Took)
             return last.Bytes;
         SortedDictionary<string, long> bytes = new(StringComparer.Ordinal);
         long begun = Stopwatch.GetTimestamp();
@@ -39,14 +41,15 @@ internal sealed class KeySurvey(NodeCore core)
         catch (Exception error) when (error is IOException or UnauthorizedAccessException or ShardForgeException)
         {
             // A failing disk is a health problem of its own.
-            return _last?.Bytes ?? bytes;
+            return _last?.Era == era ? _last.Bytes : bytes;
         }
 
-        _last = new(bytes, Stopwatch.GetTimestamp(), Stopwatch.GetElapsedTime(begun));
+        _last = new(bytes, era, Stopwatch.GetTimestamp(), Stopwatch.GetElapsedTime(begun));
         return bytes;
     }
 
-    public void Forget() => _last = null;
+    /// <summary>Outdates the last count, and also one that is being made. One caller at a time.</summary>
+    public void Forget() => _era++;
 
     /// <summary>
     /// Yields every file that is not under the newest key. If the caller has replaced or deleted each, none can appear any more.
@@ -149,5 +152,5 @@ internal sealed class KeySurvey(NodeCore core)
         }
     }
 
-    private sealed record Count(IReadOnlyDictionary<string, long> Bytes, long EndedAt, TimeSpan Took);
+    private sealed record Count(IReadOnlyDictionary<string, long> Bytes, int Era, long EndedAt, TimeSpan Took);
 }
