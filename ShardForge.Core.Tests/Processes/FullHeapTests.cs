@@ -135,8 +135,9 @@ internal sealed class FullHeapTests
             if (IsHealthy(liveness))
                 return null;
 
-            // A continuation is lost if the runtime has no memory to queue it, and then the node cannot go on.
-            Assert.That(liveness, Does.Match(@"stopped itself after an unexpected OutOfMemoryException[^\n]* at System\.Threading\."));
+            // A continuation is lost if the runtime has no memory to queue it or to initialize its type, and the node cannot go on.
+            Assert.That(liveness, Does.Match(@"stopped itself after an unexpected OutOfMemoryException[^\n]* at System\.Threading\.")
+                .Or.Match("stopped itself after an unexpected TypeInitializationException.* initializer for 'AsyncStateMachineBox"));
             return liveness;
         }
         catch (Exception error) when (error is InvalidOperationException or IOException)

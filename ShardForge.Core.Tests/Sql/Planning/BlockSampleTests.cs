@@ -87,7 +87,7 @@ public sealed class BlockSampleTests
         Table table = (await OutdatedIndexes.ReadCatalogAsync(session.Session.Engine)).Tables.Single(static each => each.Name == "t");
         BlockSample sample = (await engine.Monitor.Cluster.SampleAsync(RowSnapshot.RowsOf(table), new Random(1), default))!;
         Assert.That(sample.Cells, Has.Count.InRange(900, sample.CellCount / 15));
-        await AnswerAsync(session, "analyze t");
+        await session.RunAsync("analyze t");
         await RequireRowsAsync(Rows);
         Assert.That(await NumberAsync("select n_distinct from pg_stats where attname = 'id' and tablename = 't'"), Is.EqualTo(-1));
         Assert.That(await DistinctAsync("of_five"), Is.InRange(Rows / 5 / 2, Rows / 5 * 2));
@@ -100,12 +100,12 @@ public sealed class BlockSampleTests
 
         cluster[0].PausePublishing(isPaused: false);
         await AnswerAsync(session, $"delete from t where id <= {Rows / 4}; update t set rare = 1 where id > {Rows / 10 * 9}");
-        await AnswerAsync(session, "analyze t");
+        await session.RunAsync("analyze t");
         await RequireRowsAsync(Rows / 4 * 3);
 
         // Too few of the cells have rows now, so the table is counted.
         await AnswerAsync(session, "delete from t where id % 1000 > 0");
-        await AnswerAsync(session, "analyze t");
+        await session.RunAsync("analyze t");
         Assert.That(await NumberAsync("select reltuples from pg_class where relname = 't'"), Is.EqualTo(75));
 
         async Task<double> NumberAsync(string query) =>
