@@ -89,8 +89,14 @@ internal static class FeatureLevels
     /// <summary>Advisory locks in the memory of the only storage node, which a node of version 0.6 would not ask for (R78).</summary>
     public const int LocalAdvisoryLocks = Release07;
 
+    /// <summary>
+    /// Everything that version 0.8 adds. Code does not name this level, but the constant of its feature. A new cluster starts here, and an
+    /// upgraded one gets here when the upgrade is finished or the user asks for such a feature.
+    /// </summary>
+    public const int Release08 = 9;
+
     /// <summary>The highest level that this build supports.</summary>
-    public const int Supported = Release07;
+    public const int Supported = Release08;
 
     /// <summary>Returns the version that a node runs, judged by its level if it has reported none.</summary>
     /// <param name="reported">The version that the node reports, or null.</param>
