@@ -1,4 +1,3 @@
-using System.Data.Common;
 using System.Net;
 using ShardForge.Node;
 using ShardForge.Sql;
@@ -45,23 +44,6 @@ public sealed partial class ShardForgeCluster
     /// </code></example>
     public string ConnectionString => _database?.ConnectionString ?? Listeners.Private.Start();
 
-    /// <summary>
-    /// Like <see cref="ConnectionString"/>, but each session runs on the node that leads its database when the connection is opened. That
-    /// saves the requests of a follower or a client node in transactions with many locks, such as those of a job queue.
-    /// </summary>
-    /// <remarks>
-    /// A session ends if that node stops or its link breaks, and goes on if only the leadership moves. Like that of a client in another
-    /// process, it shares no transaction with keys and values, and the commits of a leader service are not fenced.
-    /// </remarks>
-    /// <exception cref="IOException">No temporary directory is writable and has a path that is short enough for a socket.</exception>
-    /// <exception cref="PlatformNotSupportedException">The operating system has no Unix sockets.</exception>
-    /// <example><code>
-    /// await using NpgsqlDataSource workers = NpgsqlDataSource.Create(db.LeaderConnectionString);
-    /// </code></example>
-    public string LeaderConnectionString => _database is null ? Listeners.Private.StartForLeader()
-        : new DbConnectionStringBuilder { ConnectionString = Listeners.Private.StartForLeader(), ["Database"] = _database.Name }
-            .ConnectionString;
-
     internal NodeListeners Listeners { get; }
 
     /// <summary>Stops the listeners before the node, so that clients are told why and their transactions end cleanly.</summary>
@@ -74,7 +56,6 @@ public sealed partial class ShardForgeCluster
         {
             _ambient.HasLeftEngine = !_ambient.MayEnlist;
             _node.Sql.Successor = storage.Sql;
-            Listeners.ServeRelayed(storage.Sql);
         }
 
         try

@@ -1,4 +1,3 @@
-using System.Data.Common;
 using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Types;
 
@@ -7,25 +6,6 @@ namespace ShardForge;
 /// <summary>Finds the node that leads the rows of a tenant, in a spread database whose tables are placed by it.</summary>
 public static class TenantExtensions
 {
-    /// <summary>
-    /// Like <see cref="ShardForgeCluster.LeaderConnectionString"/>, but each session runs on the node that leads a tenant's rows when the
-    /// connection is opened. Ask for the string in each request. The tenants of one shard get the same one, and so share a pool.
-    /// </summary>
-    /// <param name="cluster">The node.</param>
-    /// <param name="tenant">The value of the column in <c>placed_by</c>. A session can use the rows of all other tenants too.</param>
-    /// <exception cref="IOException">No temporary directory is writable and has a path that is short enough for a socket.</exception>
-    /// <exception cref="PlatformNotSupportedException">The operating system has no Unix sockets.</exception>
-    /// <example><code>
-    /// await using NpgsqlConnection connection = new(db.ConnectionStringFor(tenantId));
-    /// </code></example>
-    public static string ConnectionStringFor(this ShardForgeCluster cluster, long tenant) => ConnectionStringAt(cluster, HashOf(tenant));
-
-    /// <inheritdoc cref="ConnectionStringFor(ShardForgeCluster, long)"/>
-    public static string ConnectionStringFor(this ShardForgeCluster cluster, Guid tenant) => ConnectionStringAt(cluster, HashOf(tenant));
-
-    /// <inheritdoc cref="ConnectionStringFor(ShardForgeCluster, long)"/>
-    public static string ConnectionStringFor(this ShardForgeCluster cluster, string tenant) => ConnectionStringAt(cluster, HashOf(tenant));
-
     /// <summary>Finds the node that leads a tenant's rows, so that a load balancer can send the tenant's requests there.</summary>
     /// <remarks>It costs one request to that node. Any node serves any tenant, so an answer may be kept for a while.</remarks>
     /// <param name="cluster">The node.</param>
@@ -53,14 +33,6 @@ public static class TenantExtensions
 
     private static Slot HashOf(string tenant) =>
         DatabaseLeader.HashOf(SqlTypes.Text, SqlValue.From(tenant ?? throw new ArgumentNullException(nameof(tenant))));
-
-    private static string ConnectionStringAt(ShardForgeCluster cluster, Slot hash)
-    {
-        ArgumentNullException.ThrowIfNull(cluster);
-        DbConnectionStringBuilder text = new() { ConnectionString = cluster.LeaderConnectionString };
-        text["Options"] = DatabaseLeader.OptionsFor(cluster.Node.Sql, hash);
-        return text.ConnectionString;
-    }
 
     private static Task<string?> FindLeaderAtAsync(
         ShardForgeCluster cluster, Slot hash, string? database, CancellationToken cancellationToken)

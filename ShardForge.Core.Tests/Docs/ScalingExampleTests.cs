@@ -51,7 +51,7 @@ public sealed class ScalingExampleTests
         }
 
         for (int tenant = 1; tenant <= 30; tenant++)
-            await TenantModel.BillAsync(cluster[tenant % cluster.Count], tenant);
+            await TenantModel.BillAsync(cluster[tenant % cluster.Count].ConnectionString, tenant);
 
         Assert.That(await cluster[1].RunAsync("""select count(distinct "Id") from "Invoices" """), Is.EqualTo("30"));
         Assert.That((await cluster[0].Node.Sql.Catalogs.ReadLatestAsync(cluster[0].Node.Client, default)).Tables

@@ -72,8 +72,7 @@ internal enum PeerService : ushort
     /// <summary>The arrival and departure of client nodes.</summary>
     ClientNodes = 43,
 
-    /// <summary>The bytes of a PostgreSQL client whose session runs on its database's leader.</summary>
-    RelayedSessions = 50,
+    // Version 0.7 relays sessions with the number 50. It runs a session itself if the answer is that there is no such service.
 
     /// <summary>The end of a node's log, which its peers remember.</summary>
     LogEnds = 51,

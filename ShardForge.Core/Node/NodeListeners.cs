@@ -1,9 +1,7 @@
 using System.Net;
 using Microsoft.Extensions.Logging;
 using ShardForge.Common;
-using ShardForge.Network;
 using ShardForge.Sql.PgWire;
-using ShardForge.Sql.PgWire.Relaying;
 using ShardForge.Sql.Session;
 
 namespace ShardForge.Node;
@@ -14,7 +12,6 @@ internal sealed class NodeListeners
 {
     private readonly ListenerContext? _context;
     private PostgresListener? _configured;
-    private RelayHost _relayed;
 
     public NodeListeners(
         ShardForgeConfig config, SqlEngine engine, Func<CancellationToken, Task> waitUntilReady, NodeEnvironment environment)
@@ -27,7 +24,6 @@ internal sealed class NodeListeners
             Given = environment.PrivateSocket,
             DataDirectory = environment.FileSystem is null && config.DataDirectory is { } path ? Path.GetFullPath(path) : null,
         };
-        ServeRelayed(engine);
     }
 
     public PrivateListener Private { get; }
@@ -51,12 +47,6 @@ internal sealed class NodeListeners
     public void WaitLongForCluster(bool waits) =>
         _context?.ReadyLimit = waits ? PrivateListener.ReadyLimit : ListenerContext.DefaultReadyLimit;
 
-    /// <summary>Lets other nodes relay sessions to an engine. A client node's engine gets none, because it leads nothing.</summary>
-    [System.Diagnostics.CodeAnalysis.MemberNotNull(nameof(_relayed))]
-    public void ServeRelayed(SqlEngine engine) =>
-        engine.Peers.Register(PeerService.RelayedSessions, _relayed = new RelayHost(() => Private.CreateContext(engine)));
-
     /// <summary>Stops all. With <paramref name="isKill"/>, connections are dropped without a message, as in a crash.</summary>
-    public Task StopAsync(bool isKill) =>
-        Task.WhenAll(_configured?.StopAsync(isKill) ?? Task.CompletedTask, Private.StopAsync(isKill), _relayed.StopAsync(isKill));
+    public Task StopAsync(bool isKill) => Task.WhenAll(_configured?.StopAsync(isKill) ?? Task.CompletedTask, Private.StopAsync(isKill));
 }

@@ -97,13 +97,13 @@ public static class TenantModel
     }
     // end
 
-    public static async Task<Invoice> BillAsync(ShardForgeCluster db, int tenantId)
+    public static async Task<Invoice> BillAsync(string connectionString, int tenantId)
     {
         // snippet: scale-tenant-request
-        await using Billing billing = new(db.ConnectionStringFor(tenantId));
+        await using Billing billing = new(connectionString);
         Invoice invoice = new() { TenantId = tenantId, Total = 30 };
         billing.Invoices.Add(invoice);
-        await billing.SaveChangesAsync();   // runs on the leader of the tenant's shard
+        await billing.SaveChangesAsync();   // commits in the tenant's shard alone
         // end
         return invoice;
     }

@@ -6,7 +6,7 @@ namespace ShardForge.Benchmarks.Sql.Oltp;
 /// <summary>Runs OLTP workloads over the wire, alternately on ShardForge and on as many PostgreSQL servers as it has nodes.</summary>
 /// <remarks><code>
 /// oltp [--nodes=1,3] [--only=WORD,…] [--clients=8] [--warm=20] [--seconds=5] [--runs=3] [--warehouses=4] [--scale=0.1]
-///      [--command=PATH] [--beside=PATH] [--alone] [--start] [--busiest] [--spread] [--leader] [--delay=MICROSECONDS] [--shards=N]
+///      [--command=PATH] [--beside=PATH] [--alone] [--start] [--busiest] [--spread] [--delay=MICROSECONDS] [--shards=N]
 ///      [--encrypted]
 /// </code></remarks>
 internal sealed class OltpBenchmark(string[] args)
@@ -47,8 +47,6 @@ internal sealed class OltpBenchmark(string[] args)
             using SqlServers? theirs = Option("beside") is { } other ? await NodeProcesses.StartAsync(nodes, other, links)
                 : isEncrypted ? await NodeProcesses.StartAsync(nodes, Option("command"), links, settings)
                 : isAlone ? null : PostgresProcesses.TryStartBehind(links, nodes);
-            if (Option("leader") is not null)
-                await ours.UseLeadersAsync();
             SqlServers[] products = theirs is null ? [ours] : [ours, theirs];
             foreach (NodeProcesses cluster in Option("spread") is null ? [] : products.OfType<NodeProcesses>())
             {

@@ -13,7 +13,7 @@ internal sealed class NodeProcesses : SqlServers
 {
     public const string Argument = "serve", AskForElections = "elections", AskForJit = "jit";
 
-    private const string Ready = "Ready.", AskForLeader = "leader";
+    private const string Ready = "Ready.";
 
     private readonly string _folder;
     private readonly bool _keepsData;
@@ -22,7 +22,6 @@ internal sealed class NodeProcesses : SqlServers
     private readonly int _count;
     private readonly string? _command;
     private (string Name, string Value)[] _settings = [];
-    private string?[]? _leaderConnections;
     private int _ownCount;
 
     private NodeProcesses(int count, string? command, string? folder = null, DelayedLinks? links = null)
@@ -135,7 +134,6 @@ internal sealed class NodeProcesses : SqlServers
         {
             Console.WriteLine(line switch
             {
-                AskForLeader => node.LeaderConnectionString,
                 AskForJit => $"{JitInfo.GetCompilationTime().Ticks}",
                 AskForElections => $"{elections.Count}",
                 _ when line.StartsWith(NodeCalls.Prefix, StringComparison.Ordinal) => $"{await NodeCalls.RunAsync(node, line)}",
@@ -145,13 +143,6 @@ internal sealed class NodeProcesses : SqlServers
 
         return 0;
     }
-
-    /// <summary>Makes later Npgsql clients use each node's <see cref="ShardForgeCluster.LeaderConnectionString"/>.</summary>
-    public async Task UseLeadersAsync() => _leaderConnections = await Task.WhenAll(_nodes.Select(static async node =>
-    {
-        await node.StandardInput.WriteLineAsync(AskForLeader);
-        return await node.StandardOutput.ReadLineAsync();
-    }));
 
     /// <summary>Has all nodes run <see cref="Keys.CallAsync"/> or <see cref="NodeCalls.RunAsync"/>, and returns their results.</summary>
     public Task<long[]> AskAllAsync(string line) => Task.WhenAll(_nodes.Select((_, node) => AskAsync(node, line)));
@@ -209,8 +200,6 @@ internal sealed class NodeProcesses : SqlServers
         while (!line.StartsWith(Ready, StringComparison.Ordinal))
             line = await node.StandardOutput.ReadLineAsync() ?? throw new InvalidOperationException("The node has ended.");
     }
-
-    protected override string HostOf(int node) => _leaderConnections?[node] ?? base.HostOf(node);
 
     protected override void Stop()
     {

@@ -53,7 +53,7 @@ internal abstract class SqlServers : IDisposable
 
     /// <summary>The connection string for Npgsql. Clients with consecutive numbers are spread over the nodes.</summary>
     public string ConnectionString(int client = 0, string? database = null) =>
-        $"{HostOf(client % Ports.Count)};Username={User};Database={database ?? "postgres"};SSL Mode=Disable;"
+        $"Host=127.0.0.1;Port={Ports[client % Ports.Count]};Username={User};Database={database ?? "postgres"};SSL Mode=Disable;"
         + "Gss Encryption Mode=Disable;Pooling=false;Command Timeout=0";
 
     /// <summary>The address for programs that use libpq.</summary>
@@ -64,8 +64,6 @@ internal abstract class SqlServers : IDisposable
         StopOnce();
         Array.ForEach(_signals, static signal => signal.Dispose());
     }
-
-    protected virtual string HostOf(int node) => $"Host=127.0.0.1;Port={Ports[node]}";
 
     protected abstract void Stop();
 

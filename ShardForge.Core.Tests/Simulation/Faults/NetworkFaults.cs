@@ -7,7 +7,7 @@ internal static class NetworkFaults
 {
     // The services that do not rely on the order of a link's messages.
     private static readonly PeerService[] s_unordered =
-        [.. Enum.GetValues<PeerService>().Except([PeerService.None, PeerService.Raft, PeerService.Snapshot, PeerService.RelayedSessions])];
+        [.. Enum.GetValues<PeerService>().Except([PeerService.None, PeerService.Raft, PeerService.Snapshot])];
 
     public static async Task CutAsync(Nemesis nemesis)
     {

@@ -142,8 +142,7 @@ internal sealed class NodeProcess(World world, Machine machine, SimulatedProcess
             await Task.Delay(50);
         if (IsStopping)
             return;
-        ListenerContext context =
-            new(new() { TrustLocal = true }, Db.Node.Sql, Db.Node.WaitUntilStartedAsync, log) { RelaysToLeader = dice.OneIn(3) };
+        ListenerContext context = new(new() { TrustLocal = true }, Db.Node.Sql, Db.Node.WaitUntilStartedAsync, log);
         (_port, _postgres) = (Transport.Listen(new IPEndPoint(IPAddress.Any, World.PostgresPort)), new(context));
         while (await _port.AcceptAsync(CancellationToken.None) is SimulatedConnection connection)
             _postgres.Serve(new(context, socket: null) { Stream = connection.AsStream() });

@@ -1,9 +1,7 @@
 using System.Globalization;
-using Npgsql;
 using ShardForge.Sql;
 using ShardForge.Sql.Rows.Encodings;
 using ShardForge.Sql.Rows.Sequences;
-using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Types;
 using ShardForge.Testing;
 using ShardForge.Tests.Sql.Concurrency;
@@ -303,7 +301,7 @@ public sealed class ByParentTests
 
     [Test]
     [Category("Slow")]
-    public async Task A_session_for_a_tenant_runs_on_the_leader_of_its_rows()
+    public async Task Another_node_finds_the_leader_of_the_rows_of_a_tenant()
     {
         await using ShardForgeConnection writer = await CreateAsync("colocation by_parent",
             "create table t (tenant text, id int, primary key (tenant, id)) with (placed_by = 'tenant')");
@@ -312,15 +310,8 @@ public sealed class ByParentTests
             await writer.RunAsync($"begin; insert into t values ('{tenant}', 1)");
             ShardId shard = new(ShardsWrittenBy(writer).Single());
             await writer.RunAsync("commit");
-            await SqlCalls.UntilAsync(async () =>
-            {
-                await using NpgsqlConnection session = new($"{_cluster[0].ConnectionStringFor(tenant)};Database={_database};Pooling=false");
-                await session.OpenAsync();
-                ShardForgeCluster host = Enumerable.Range(0, _cluster.Count).Select(node => _cluster[node])
-                    .Single(node => node.Node.Sql.Clients.RunHere(new ClientRequest(session.ProcessID)).Count > 0);
-                return host.NodeId == host.Node.Router.GetLeader(shard)
-                    && host.NodeId == await _cluster[1].FindLeaderAsync(tenant, _database);
-            }, $"a session at the leader of {tenant}");
+            await SqlCalls.UntilAsync(async () => await _cluster[1].FindLeaderAsync(tenant, _database) is { } leader
+                && leader == _cluster[0].Node.Router.GetLeader(shard), $"the leader of {tenant}");
         }
     }
 

@@ -6,7 +6,6 @@ using Npgsql;
 using Npgsql.Replication;
 using Npgsql.Replication.PgOutput;
 using ShardForge.Sql;
-using ShardForge.Testing;
 using ShardForge.Tests.Cli;
 using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Sql.SchemaChanges;
@@ -359,26 +358,6 @@ public sealed class AuditLogTests : IDisposable
             "shardforge|create a", "shardforge|advance a", "ann|create b", "ann|stream b, publications p", "ann|drop b",
             "shardforge|drop a",
         ]));
-    }
-
-    [Category("Slow")]
-    [Test]
-    public async Task A_relayed_session_is_logged_where_it_runs_with_the_node_that_relays_it()
-    {
-        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(
-            new ShardForgeTestClusterOptions { ShardCount = 1, LoggerFactory = _log });
-        await cluster[0].RunAsync("alter role all set log_statement = 'all'; alter role all set log_connections = on");
-
-        for (int node = 0; node < cluster.Count; node++)
-        {
-            await using NpgsqlConnection session = new($"{cluster[node].LeaderConnectionString};Pooling=false");
-            await session.OpenAsync();
-            await session.AskAsync($"select 'through {cluster[node].GetStatus().NodeId}'");
-        }
-
-        string[] logged = [.. _log.Show("statement", "Client Text").Where(static line => line.Contains("through"))];
-        Assert.That(logged, Has.Length.EqualTo(3).And.Some.Match(@"^relayed by (.+)\|select 'through \1'$"));
-        Assert.That(_log.Show("connect", "Client"), Has.Length.EqualTo(3).And.Some.StartsWith("relayed by"));
     }
 
     private static Task<string?> StateAsync(Task work) => Connections.StateAsync(work);

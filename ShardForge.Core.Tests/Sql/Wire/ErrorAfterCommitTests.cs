@@ -1,8 +1,6 @@
 using System.Data.Common;
-using System.Text;
 using ShardForge.Admin;
 using ShardForge.Sql;
-using ShardForge.Sql.PgWire.Relaying;
 using static ShardForge.Tests.Sql.Wire.RawClient;
 
 namespace ShardForge.Tests.Sql.Wire;
@@ -163,25 +161,6 @@ public sealed class ErrorAfterCommitTests
         await node.DisposeAsync();
 
         Assert.That(await parts.MoveNextAsync().AsTask().StateAsync(), Is.EqualTo("40003"));
-    }
-
-    [Test]
-    public void A_relay_knows_whether_a_batch_is_partly_answered([Values(1, 3, 1000)] int pieceBytes)
-    {
-        AnswerTracker tracker = new();
-        Assert.That(After(Message("R", Number(0)) + Message("Z", "I") + Message("A", "ping")));
-        Assert.That(After(Message("1", "") + Message("C", "COMMIT\0")), Is.False);
-        Assert.That(After(Message("D", Message("Z", "I") + new string('Z', 300))), Is.False);
-        Assert.That(After(Message("Z", "I")[..^1]), Is.False);
-        Assert.That(After("I"));
-        Assert.That(After(Message("E", "SFATAL\0\0")), Is.False);
-
-        bool After(string bytes)
-        {
-            foreach (byte[] piece in Encoding.Latin1.GetBytes(bytes).Chunk(pieceBytes))
-                tracker.Add(piece);
-            return tracker.IsBetweenBatches;
-        }
     }
 
     private static string Execute(string text, params int[] resultFormats) => Message("P", $"\0{text}\0\0\0")

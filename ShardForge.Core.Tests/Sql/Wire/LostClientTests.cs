@@ -1,6 +1,4 @@
-using System.Net.Sockets;
 using Npgsql;
-using ShardForge.Testing;
 using static ShardForge.Tests.Sql.Wire.RawClient;
 
 namespace ShardForge.Tests.Sql.Wire;
@@ -38,20 +36,6 @@ public sealed class LostClientTests
         await client.SendAsync(Query("select 'answer' from pg_sleep(0.2)"));
         client.EndSending();
         Assert.That(await client.ReadAsync(), Does.Contain("answer").And.EndWith("ZI"));
-    }
-
-    [Category("Slow")]
-    [Test]
-    public async Task A_relayed_statement_is_cancelled_too_and_a_goodbye_is_kept([Values] bool saysGoodbye)
-    {
-        await using ShardForgeTestCluster cluster = await Connections.StartClusterAsync();
-        NpgsqlConnectionStringBuilder relay = new(cluster[await cluster.AddClientNodeAsync()].LeaderConnectionString);
-        Socket socket = new(AddressFamily.Unix, SocketType.Stream, ProtocolType.Unspecified);
-        await socket.ConnectAsync(new UnixDomainSocketEndPoint(Path.Combine(relay.Host!, $".s.PGSQL.{relay.Port}")));
-        RawClient client = new(socket);
-        await client.SendAsync(Startup("shardforge", "postgres"));
-        Assert.That(await client.ReadAsync(), Does.EndWith("ZI"));
-        await (saysGoodbye ? SayGoodbyeAsync(cluster[0], client) : LoseAsync(cluster[0], client, "update t set n = n + 1"));
     }
 
     private static async Task<NpgsqlConnection> LockRowAsync(ShardForgeCluster node)

@@ -6,7 +6,6 @@ using ShardForge.Common;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.PgWire.Login;
 using ShardForge.Sql.PgWire.Messages;
-using ShardForge.Sql.PgWire.Relaying;
 using ShardForge.Sql.PgWire.Streaming;
 using ShardForge.Sql.Rows;
 using ShardForge.Sql.Session;
@@ -30,11 +29,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
     private bool _hasSession;
     private volatile SqlException? _abortedFor;
 
-    /// <summary>The stream of a connection without a socket, as of a relayed session or in the simulation.</summary>
+    /// <summary>The stream of a connection without a socket, as in the simulation.</summary>
     public Stream? Stream { get; init; }
-
-    /// <summary>The node that relays the session, or null.</summary>
-    public string? RelayedBy { get; init; }
 
     public BusyPoll Poll { get; } = new(() => socket?.Poll(0, SelectMode.SelectRead) ?? true);
 
@@ -47,8 +43,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
     public CancellationToken Aborted => _aborted.Token;
 
     /// <summary>Where the client is, for the audit log. It is first read at the start, because a closed socket has no address.</summary>
-    private string Origin => field ??= RelayedBy is not null ? $"relayed by {RelayedBy}"
-        : (socket?.RemoteEndPoint as IPEndPoint)?.ToString() ?? "local socket";
+    private string Origin => field ??= (socket?.RemoteEndPoint as IPEndPoint)?.ToString() ?? "local socket";
 
     public static SqlException Terminated() => new(SqlState.AdminShutdown, "terminating connection due to administrator command");
 
@@ -88,7 +83,7 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             using ClientChannel channel = socket is null ? new(Stream!) : new(socket);
             try
             {
-                if (await LogInAsync(channel, loggedIn).ConfigureAwait(false) is not (StartupRequest request, DatabaseLogin login))
+                if (await LogInAsync(channel).ConfigureAwait(false) is not (StartupRequest request, DatabaseLogin login))
                     return;
                 loggedIn();
                 await ServeAsync(channel, request, login).ConfigureAwait(false);
@@ -120,9 +115,8 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
         }
     }
 
-    /// <returns>The startup message and the authenticated role, or null if there is nothing more to do: the client disconnected, only sent
-    /// a CancelRequest, or has had its session on another node.</returns>
-    private async Task<(StartupRequest, DatabaseLogin)?> LogInAsync(ClientChannel channel, Action loggedIn)
+    /// <returns>The startup message and the authenticated role, or null if the client disconnected or sent a CancelRequest.</returns>
+    private async Task<(StartupRequest, DatabaseLogin)?> LogInAsync(ClientChannel channel)
     {
         using CancellationTokenSource clock = new(context.Options.LoginTimeout, context.TimeProvider);
         using CancellationTokenSource either = CancellationTokenSource.CreateLinkedTokenSource(clock.Token, Closing);
@@ -146,15 +140,6 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             throw new SqlException(SqlState.CannotConnectNow, "the database system is starting up");
         if (context.Admit is { } admit)
             await admit(request, context.Engine, either.Token).ConfigureAwait(false);
-        if (context.RelaysToLeader
-            && await SessionRelay.TryOpenAsync(context.Engine, request, channel, either.Token).ConfigureAwait(false) is { } relay)
-        {
-            loggedIn();
-            channel.WatchForEnd(() => _ = AbortUnlessGoodbyeAsync(channel));
-            await relay.RunAsync(Closing, Aborted).ConfigureAwait(false);
-            return null;
-        }
-
         return (request, await context.Login.AuthenticateAsync(request, channel, either.Token).ConfigureAwait(false));
     }
 
@@ -221,13 +206,6 @@ internal sealed class ClientConnection(ListenerContext context, Socket? socket)
             ['2', '2', ..] or SqlState.FeatureNotSupported or SqlState.ProtocolViolation => "invalid startup parameter or message",
             _ => error.Message,
         });
-    }
-
-    // A relay that waits for its session to take more input does not read, and so would not notice the end.
-    private async Task AbortUnlessGoodbyeAsync(ClientChannel channel)
-    {
-        if (!await channel.Reader.Input.HasSaidGoodbyeAsync().ConfigureAwait(false))
-            _ = _aborted.CancelAsync();
     }
 
     private void Signal(ClientSignal signal)

@@ -22,9 +22,6 @@ internal sealed partial class ListenerContext(
     /// <summary>Null unless this is the private listener.</summary>
     public NpgsqlCallers? Callers { get; init; }
 
-    /// <summary>Whether a session runs on its database's leader. Only for a listener whose clients are trusted.</summary>
-    public bool RelaysToLeader { get; init; }
-
     /// <summary>What a host does before each login through its connection strings, or null. It may refuse or change the request.</summary>
     public Func<StartupRequest, SqlEngine, CancellationToken, Task>? Admit { get; init; }
 
@@ -37,7 +34,6 @@ internal sealed partial class ListenerContext(
             ReadyLimit = ReadyLimit,
             Callers = Callers,
             Admit = Admit,
-            RelaysToLeader = RelaysToLeader,
         }
         : this;
 

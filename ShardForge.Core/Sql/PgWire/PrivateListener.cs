@@ -28,9 +28,6 @@ internal sealed class PrivateListener(
     private const int ReadySeconds = 50, ClientTimeoutSeconds = 60;
     private const int PortAttemptsMax = 5;
 
-    // The socket for sessions at the leader has a number this far from the first one. A pool follows the leader within their lifetime.
-    private const int LeaderPortOffset = 20_000, LeaderLifetimeSeconds = 60;
-
     private const int PortMin = 1_024, NameBytes = 10;
 
     // A pool may still hold connections to an earlier node of this process, so a directory has its own address only the first time.
@@ -39,9 +36,8 @@ internal sealed class PrivateListener(
     private readonly Lock _gate = new();
     private readonly List<PostgresListener> _shared = [];
     private PrivateSocketDirectory? _own;
-    private PostgresListener? _listener, _leaderListener;
-    private string? _connectionString, _leaderConnectionString, _named;
-    private int _port;
+    private PostgresListener? _listener;
+    private string? _connectionString, _named;
     private bool _isStopped;
 
     public static TimeSpan ReadyLimit => TimeSpan.FromSeconds(ReadySeconds);
@@ -77,7 +73,7 @@ internal sealed class PrivateListener(
                 throw new ObjectDisposedException("ShardForgeCluster");
             if (_connectionString is not null)
                 return _connectionString;
-            ListenerContext context = CreateContext(engine, Callers);
+            ListenerContext context = CreateContext(admit: null);
             if (Given is var (directory, port))
                 return Listen(context, directory.GetOrCreate(), port);
             foreach ((string named, int number) in ProposeAddresses())
@@ -121,66 +117,28 @@ internal sealed class PrivateListener(
             if (_isStopped)
                 throw new ObjectDisposedException("ShardForgeCluster");
             Callers.SharedHost = host;
-            _shared.Add(new PostgresListener(new ListenerContext(CreateOptions(), engine, waitUntilReady, logger)
-            {
-                ReadyLimit = ReadyLimit,
-                Callers = Callers,
-                Admit = admit,
-            }));
+            _shared.Add(new PostgresListener(CreateContext(admit)));
             return _shared[^1];
         }
     }
 
-    /// <summary>Opens a second socket, whose sessions run on their database's leader.</summary>
-    /// <returns>The connection string.</returns>
-    public string StartForLeader()
-    {
-        lock (_gate)
-        {
-            Start();
-            for (int attempt = 1; _leaderConnectionString is null; attempt++)
-            {
-                int port = ((_port + (attempt * LeaderPortOffset)) % ushort.MaxValue) + 1;
-                try
-                {
-                    using (ExecutionContext.SuppressFlow())
-                    {
-                        _leaderListener = PostgresListener.Start(
-                            CreateContext(engine, relaysToLeader: true), PrivateSocketDirectory.PathOf(Callers.Host!, port));
-                    }
-
-                    _leaderConnectionString =
-                        $"{ConnectionStringOf(Callers.Host!, port, engine.DatabaseName)};Connection Lifetime={LeaderLifetimeSeconds}";
-                }
-                catch (ConfigurationException) when (attempt < PortAttemptsMax)
-                {
-                    // Another node has that number.
-                }
-            }
-
-            return _leaderConnectionString;
-        }
-    }
-
-    /// <summary>Creates the context for clients that need no password, with the limits of the configured listener.</summary>
-    public ListenerContext CreateContext(SqlEngine sql, NpgsqlCallers? callers = null, bool relaysToLeader = false) =>
-        new(CreateOptions(), sql, waitUntilReady, logger) { ReadyLimit = ReadyLimit, Callers = callers, RelaysToLeader = relaysToLeader };
-
-    private PostgresListenerOptions CreateOptions()
+    // The clients need no password, and have the limits of the configured listener.
+    private ListenerContext CreateContext(Func<StartupRequest, SqlEngine, CancellationToken, Task>? admit)
     {
         PostgresListenerOptions limits = configured ?? new PostgresListenerOptions();
-        return new()
+        PostgresListenerOptions options = new()
         {
             TrustLocal = true,
             ConnectionsMax = limits.ConnectionsMax,
             SuperuserReservedConnections = limits.SuperuserReservedConnections,
             StopTimeout = limits.StopTimeout,
         };
+        return new(options, engine, waitUntilReady, logger) { ReadyLimit = ReadyLimit, Callers = Callers, Admit = admit };
     }
 
     private string Listen(ListenerContext context, string directory, int port)
     {
-        (Callers.Host, _port) = (directory, port);
+        Callers.Host = directory;
 
         // The connections must not inherit the ambient state of the request that happened to ask first.
         using (ExecutionContext.SuppressFlow())
@@ -193,8 +151,8 @@ internal sealed class PrivateListener(
     {
         lock (_gate)
             _isStopped = true;
-        await Task.WhenAll(new[] { _listener, _leaderListener }.OfType<PostgresListener>().Concat(_shared)
-            .Select(each => each.StopAsync(isKill))).ConfigureAwait(false);
+        await Task.WhenAll(_shared.Select(each => each.StopAsync(isKill)).Append(_listener?.StopAsync(isKill) ?? Task.CompletedTask))
+            .ConfigureAwait(false);
         Callers.Dispose();
         _own?.Dispose();
         PrivateSocketDirectory.TryDelete(Interlocked.Exchange(ref _named, null), recursive: false);

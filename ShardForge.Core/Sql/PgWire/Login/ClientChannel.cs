@@ -40,9 +40,6 @@ internal sealed class ClientChannel : IDisposable
         Writer = new MessageWriter(stream) { Input = Reader.Input };
     }
 
-    /// <summary>The stream below the reader and the writer.</summary>
-    public Stream Stream => _stream;
-
     public MessageReader Reader { get; private set; }
 
     public MessageWriter Writer { get; private set; }

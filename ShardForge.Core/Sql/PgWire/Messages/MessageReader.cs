@@ -35,9 +35,6 @@ internal sealed class MessageReader(Stream stream) : IDisposable
     /// <summary>The body of the current message, which is valid until the next read.</summary>
     public ReadOnlyMemory<byte> Body => _buffer.AsMemory(_bodyStart, _next - _bodyStart);
 
-    /// <summary>The current message, which must be a startup message, with its length and all that has arrived after it.</summary>
-    public ReadOnlyMemory<byte> StartupAndRest => _buffer.AsMemory((_bodyStart - LengthBytes).._end);
-
     /// <summary>Whether any bytes after the current message have been received.</summary>
     public bool HasMore => _end > _next;
 

@@ -132,16 +132,15 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
     }
 
     /// <summary>Writes to a client. One that has said goodbye and left needs no answers, and its statements still run.</summary>
-    public static async ValueTask SendAsync(
-        Stream client, ClientInput? input, ReadOnlyMemory<byte> bytes, CancellationToken cancellationToken)
+    private async Task SendAsync(ReadOnlyMemory<byte> bytes, CancellationToken cancellationToken)
     {
         try
         {
-            await client.WriteAsync(bytes, cancellationToken).ConfigureAwait(false);
+            await stream.WriteAsync(bytes, cancellationToken).ConfigureAwait(false);
         }
-        catch (IOException) when (input is not null)
+        catch (IOException) when (Input is not null)
         {
-            if (!await input.HasSaidGoodbyeAsync().WaitAsync(cancellationToken).ConfigureAwait(false))
+            if (!await Input.HasSaidGoodbyeAsync().WaitAsync(cancellationToken).ConfigureAwait(false))
                 throw;
         }
     }
@@ -173,7 +172,7 @@ internal sealed class MessageWriter(Stream stream) : IBufferWriter<byte>, IDispo
             if (_isTorn)
                 throw new IOException("An earlier write to the client stopped within a message.");
             _isTorn = true;
-            Task sending = SendAsync(stream, Input, _buffer.AsMemory(0, _count), cancellationToken).AsTask();
+            Task sending = SendAsync(_buffer.AsMemory(0, _count), cancellationToken);
             if (!sending.IsCompleted)
                 Stalled?.Invoke(sending);
             await sending.ConfigureAwait(false);

@@ -1,4 +1,3 @@
-using System.Globalization;
 using ShardForge.Consensus;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Rows;
@@ -13,8 +12,6 @@ namespace ShardForge.Sql.Session.Databases;
 /// <remarks>The answer only places sessions, which work on any node. So it may be out of date.</remarks>
 internal static class DatabaseLeader
 {
-    private const string HashSetting = "shardforge.tenant_hash";
-
     /// <summary>Whether this node leads the engine's database, as far as it knows without I/O.</summary>
     public static bool IsHere(SqlEngine engine)
     {
@@ -27,19 +24,9 @@ internal static class DatabaseLeader
     /// <summary>Returns the hash that places the rows of a tenant.</summary>
     public static Slot HashOf(SqlType type, SqlValue tenant) => TableKey.SlotOf([type], [tenant]);
 
-    /// <summary>Returns the options of a session that is to run at a tenant's leader. The tenants of one shard share them.</summary>
-    /// <remarks>A driver keeps a pool for each connection string, so the string must not name the tenant itself.</remarks>
-    public static string OptionsFor(SqlEngine engine, Slot hash) =>
-        $"-c {HashSetting}={engine.Client.Context.Router.Maps.Current?.Find(hash).Slots.First ?? 0}";
-
-    /// <summary>Returns the hash that <see cref="OptionsFor"/> has put among the settings of a session, or null.</summary>
-    public static Slot? FindHash(List<(string Name, string Value)> settings) =>
-        ushort.TryParse(settings.FindLast(static each => each.Name == HashSetting).Value, CultureInfo.InvariantCulture, out ushort hash)
-            ? new Slot(hash) : null;
-
-    /// <summary>Finds the leader of a database, or of the tenant with a hash in it.</summary>
+    /// <summary>Finds the leader of the tenant with a hash in a database.</summary>
     /// <returns>The node, or null if there is no such database or the shard has no leader.</returns>
-    public static async Task<string?> FindAsync(SqlEngine engine, string name, Slot? tenant, CancellationToken cancellationToken)
+    public static async Task<string?> FindAsync(SqlEngine engine, string name, Slot tenant, CancellationToken cancellationToken)
     {
         try
         {
@@ -49,7 +36,7 @@ internal static class DatabaseLeader
 
             // A node without a replica of the shard learns its leader from the answer to a read of any key there.
             TransactionContext context = engine.Client.Context;
-            Slot slot = tenant is { } hash ? (Homes.Of(cluster, database) ?? SlotRange.All).Place(hash) : SlotOf(cluster, database);
+            Slot slot = (Homes.Of(cluster, database) ?? SlotRange.All).Place(tenant);
             byte[] key = NamespaceKey.Create(KeyNamespace.Tables, NamespaceKey.BytesOf(CatalogRows.VersionKey), slot);
             await context.Reads.AskAsync(key, readAt: null, cancellationToken).ConfigureAwait(false);
             return context.Router.GetLeader(context.Router.Maps.Current!.Find(slot).Shard);
