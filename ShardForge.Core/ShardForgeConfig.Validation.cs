@@ -61,8 +61,7 @@ public sealed partial record ShardForgeConfig
         ValidateAddresses();
         Require(ClusterSecret is not null || PeerTls is not null || (ListenEndPoint is null && StorageNodes is null), nameof(ClusterSecret),
             $"is not set, and {(StorageNodes is null ? nameof(ListenEndPoint) : nameof(StorageNodes))} needs it or PeerTls, because "
-            + $"anybody who reaches a peer port could read and change all data. {SecretRemedy}. If a cluster of version 0.6 runs without "
-            + "a secret, also set AllowPeersWithoutSecret until all nodes have it");
+            + $"anybody who reaches a peer port could read and change all data. {SecretRemedy}");
         PeerTls?.WithFilesAsFunctions().Validate();
         Postgres?.Validate();
     }
@@ -71,8 +70,7 @@ public sealed partial record ShardForgeConfig
     {
         const int AdditionalSecretsMax = 8;
         string? weakness = ClusterSecret is null ? null : SecretStrength.FindWeakness(ClusterSecret);
-        Require(weakness is null, nameof(ClusterSecret), $"{weakness}. {SecretRemedy}" + (string.IsNullOrWhiteSpace(ClusterSecret) ? ""
-            : ". If a cluster of version 0.6 has this secret, put it into AdditionalClusterSecrets until all nodes have the new one"));
+        Require(weakness is null, nameof(ClusterSecret), $"{weakness}. {SecretRemedy}");
         Require(AdditionalClusterSecrets is { Count: <= AdditionalSecretsMax } && !AdditionalClusterSecrets.Any(string.IsNullOrWhiteSpace),
             nameof(AdditionalClusterSecrets), $"must be a list of at most {AdditionalSecretsMax} secrets, none of which is blank");
         Require(ClusterSecret is not null || AdditionalClusterSecrets.Count == 0, nameof(AdditionalClusterSecrets),

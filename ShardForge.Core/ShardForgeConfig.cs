@@ -157,15 +157,14 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>
     /// Up to eight further secrets with which this node accepts and dials peers, after <see cref="ClusterSecret"/>. Put the old secret
-    /// here while you rotate it with a rolling restart. One that is too weak for <see cref="ClusterSecret"/> admits nodes of version 0.6
-    /// until the upgrade is finished, and afterwards nobody without a certificate. Empty by default.
+    /// here while you rotate it with a rolling restart. One that is too weak for <see cref="ClusterSecret"/> admits nobody. Empty by
+    /// default.
     /// </summary>
     public IReadOnlyList<string> AdditionalClusterSecrets { get; init; } = [];
 
     /// <summary>
-    /// Whether this node also accepts peers that have no <see cref="ClusterSecret"/>. Set it while you upgrade a cluster of version 0.6
-    /// that has none; the secret keeps nobody out meanwhile. In a new cluster, and once the upgrade is finished, it admits only peers with
-    /// a certificate of <see cref="PeerTls"/>. Default false.
+    /// Whether this node also accepts peers that have a certificate of <see cref="PeerTls"/> and no <see cref="ClusterSecret"/>. Set it
+    /// while you give the nodes of such a cluster a secret, one at a time. Default false.
     /// </summary>
     public bool AllowPeersWithoutSecret { get; init; }
 

@@ -227,6 +227,7 @@ internal sealed class RecoveryCutTests
             Slots = slots,
             StorageEngine = StorageEngines.InMemory(),
             Timestamps = new ScriptedOracle().CreateSource(),
+            TimestampSpacing = 1,
         });
         CoreOf(replica).Applied.AdvanceLocked(new(index), new(term));
         CoreOf(replica).Applied.Close(At(10));

@@ -72,7 +72,7 @@ public sealed class RemoteAdminTests
         {
             Transport = new TcpTransport(),
             LocalHello = static () => new HandshakeHello { ClusterName = "shardforge", NodeId = "n9" },
-            SecretTls = new(static () => false),
+            HasSecretTls = true,
             Policy = new Everybody(),
         }, CancellationToken.None);
         Assert.That(async () => await anonymous.DialAsync(db.ListenEndPoint!, "", HandshakePurpose.Admin, CancellationToken.None),

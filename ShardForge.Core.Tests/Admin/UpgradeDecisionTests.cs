@@ -20,17 +20,17 @@ public sealed class UpgradeDecisionTests
     public async Task Every_older_member_and_client_node_is_named_and_only_a_real_run_without_them_asks_for_the_level()
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false, ShardCount = 1 });
-        ClusterState ready = node.Node.ClusterState with { FeatureLevel = FeatureLevels.Release06 };
-        NodeInfo old = ready.Nodes[0] with { NodeId = "old", SupportedFeatureLevel = FeatureLevels.Release06 };
+        ClusterState ready = node.Node.ClusterState with { FeatureLevel = FeatureLevels.Release07 };
+        NodeInfo old = ready.Nodes[0] with { NodeId = "old", SupportedFeatureLevel = FeatureLevels.Release07 };
         ClusterState mixed = ready with { Nodes = [.. ready.Nodes, old, old with { NodeId = "removed", IsRemoved = true }] };
-        ClusterOverview current = new() { Cluster = "c", Node = "me", ClientNodes = [new() { Id = "me", Version = "0.7.0" }] };
-        ClusterOverview behind = current with { ClientNodes = [new() { Id = "web", Version = "0.6.0" }, .. current.ClientNodes] };
+        ClusterOverview current = new() { Cluster = "c", Node = "me", ClientNodes = [new() { Id = "me", Version = "0.8.0" }] };
+        ClusterOverview behind = current with { ClientNodes = [new() { Id = "web", Version = "0.7.0" }, .. current.ClientNodes] };
         int requests = 0;
         ClusterFeatures features = new(static () => FeatureLevels.Supported, () => ready.FeatureLevel, (_, _) => new(++requests > 1));
 
         AdminAction refused = await RunAsync(mixed, behind, dryRun: true);
         Assert.That((refused.IsPossible, refused.IsDone), Is.EqualTo((false, false)));
-        Assert.That(refused.Text, Does.Contain("while old runs 0.6.0 and the client node web runs 0.6.0."));
+        Assert.That(refused.Text, Does.Contain("while old runs 0.7.0 and the client node web runs 0.7.0."));
         await Assert.ThatAsync(() => RunAsync(ready, behind, dryRun: false), Throws.InvalidOperationException);
         Assert.That((await RunAsync(ready, current, dryRun: true)).IsPossible, Is.True);
         Assert.That((await RunAsync(node.Node.ClusterState, behind, dryRun: true)).IsDone, Is.False);

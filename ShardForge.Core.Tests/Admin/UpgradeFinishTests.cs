@@ -22,13 +22,14 @@ public sealed class UpgradeFinishTests
     }
 
     [Test]
-    public async Task An_unfinished_upgrade_has_level_7_is_healthy_and_recommends_finishing([Range(1, 7)] int level)
+    public async Task An_unfinished_upgrade_has_the_level_of_the_last_release_is_healthy_and_recommends_finishing(
+        [Range(1, FeatureLevels.MinSupported)] int level)
     {
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(Logging with { InitialFeatureLevel = level });
         Assert.That((await node.Admin.FinishUpgradeAsync(dryRun: true)).IsDone, Is.False);
         ClusterOverview before = await node.Admin.GetStatusAsync();
         Assert.That((before.Health, before.FeatureLevel), Is.EqualTo((ClusterHealth.Healthy, FeatureLevels.MinSupported)));
-        Assert.That(before.Recommendations, Has.One.Contains("shardforge upgrade finish").And.Contains("which 0.6.0 can open"));
+        Assert.That(before.Recommendations, Has.One.Contains("shardforge upgrade finish").And.Contains("which 0.7.0 can open"));
 
         Assert.That((await node.Admin.FinishUpgradeAsync()).IsDone, Is.True);
         ClusterOverview after = await node.Admin.GetStatusAsync();
@@ -42,13 +43,13 @@ public sealed class UpgradeFinishTests
     {
         JumpingTime time = new();
         await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
-            Logging with { InitialFeatureLevel = FeatureLevels.Release06, TimeProvider = time, ReplicationFactor = 1 });
+            Logging with { InitialFeatureLevel = FeatureLevels.Release07, TimeProvider = time, ReplicationFactor = 1 });
         await node.Node.Metadata.ProposeAsync(
-            new RegisterNodeCommand("old", "", Guid.NewGuid(), OpenCounter: 1, FeatureLevels.Release06), CancellationToken.None);
+            new RegisterNodeCommand("old", "", Guid.NewGuid(), OpenCounter: 1, FeatureLevels.Release07), CancellationToken.None);
         await node.Node.Metadata.WaitForAsync(static state => state.FindNode("old") is not null, CancellationToken.None);
-        Assert.That(node.GetStatus().Recommendations, Has.One.Contains("old runs 0.6.0"));
+        Assert.That(node.GetStatus().Recommendations, Has.One.Contains("old runs 0.7.0"));
         Assert.That(HasVersionProblem(), Is.False);
-        await Assert.ThatAsync(() => node.Admin.FinishUpgradeAsync(), Throws.InvalidOperationException.With.Message.Contains("0.6.0"));
+        await Assert.ThatAsync(() => node.Admin.FinishUpgradeAsync(), Throws.InvalidOperationException.With.Message.Contains("0.7.0"));
 
         // The day begins when the monitor first sees the other version, so the clock goes on until it has.
         await TestData.UntilAsync(() =>

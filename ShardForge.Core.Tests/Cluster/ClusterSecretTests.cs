@@ -2,13 +2,12 @@ using System.Net;
 using System.Security.Cryptography.X509Certificates;
 using Microsoft.Extensions.Configuration;
 using ShardForge.Hosting;
-using ShardForge.Metadata;
 using ShardForge.Node.Monitoring;
 using ShardForge.Tests.Network;
 
 namespace ShardForge.Tests.Cluster;
 
-/// <summary>A shared secret keeps unknown nodes out, and a cluster with plain links gets TLS in a rolling upgrade.</summary>
+/// <summary>A shared secret keeps unknown nodes out.</summary>
 public sealed class ClusterSecretTests
 {
     private const string Secret = "the secret of the cluster";
@@ -41,57 +40,21 @@ public sealed class ClusterSecretTests
 
     [Category("Slow")]
     [Test]
-    public async Task Plain_links_last_until_the_upgrade_is_finished()
+    public async Task A_node_without_TLS_is_refused_during_an_upgrade_too()
     {
-        using CancellationTokenSource limit = new(s_patience * 3);
-        using TempFolder folder = new();
-        IPEndPoint[] addresses = TestPorts.Addresses(3);
-        ShardForgeCluster[] nodes = await Task.WhenAll(Enumerable.Range(0, 3).Select(index => OpenAsync(index, isOld: true)));
-        try
+        using CancellationTokenSource limit = new(s_patience);
+        IPEndPoint[] addresses = TestPorts.Addresses(2);
+        ShardForgeConfig common = new() { Durable = false, ShardCount = 1, ClusterSecret = Secret };
+        await using ShardForgeCluster first = await ShardForgeCluster.OpenAsync(
+            common with { ListenEndPoint = addresses[0], InitialFeatureLevel = ShardForge.Metadata.FeatureLevels.First }, limit.Token);
+
+        await Assert.ThatAsync(async () =>
         {
-            for (int index = 0; index < nodes.Length; index++)
-            {
-                await nodes[index].DisposeAsync();
-
-                // With one node down, a write succeeds only if the other two can communicate.
-                await TestData.UntilServedAsync(() => nodes[(index + 1) % 3].PutAsync("key", $"{index}").AsTask());
-                nodes[index] = await OpenAsync(index, isOld: false);
-            }
-
-            await using ShardForgeCluster client = await OpenAsync(3, isOld: true);
-            await nodes[0].Admin.FinishUpgradeAsync(cancellationToken: limit.Token);
-
-            await TestData.UntilAsync(() => !client.Node.Network.ConnectedNodes.Any(), "the end of the plain links");
-            await Assert.ThatAsync(
-                () => OpenAsync(4, isOld: true), Throws.InstanceOf<ConfigurationException>().With.Message.Contain("no plain link"));
-        }
-        finally
-        {
-            await Task.WhenAll(nodes.Select(static node => node.DisposeAsync().AsTask()));
-        }
-
-        async Task<ShardForgeCluster> OpenAsync(int index, bool isOld)
-        {
-            ShardForgeCluster node = await ShardForgeCluster.OpenWithoutWaitAsync(new()
-            {
-                NodeId = $"n{index}",
-                DataDirectory = Path.Combine(folder, $"n{index}"),
-                StorageNodes = string.Join(',', addresses.Select(static (address, at) => $"n{at}={address}")),
-                ShardCount = 1,
-                ClusterSecret = Secret,
-                InitialFeatureLevel = FeatureLevels.EncryptedLinks - 1,
-            }, new() { EncryptsLinks = !isOld }, limit.Token);
-            try
-            {
-                await node.WaitUntilReadyAsync(limit.Token);
-                return node;
-            }
-            catch
-            {
-                await node.DisposeAsync();
-                throw;
-            }
-        }
+            await using ShardForgeCluster plain = await ShardForgeCluster.OpenWithoutWaitAsync(
+                common with { NodeId = "plain", ListenEndPoint = addresses[1], Join = [addresses[0]] },
+                new() { EncryptsLinks = false }, limit.Token);
+            await plain.WaitUntilReadyAsync(limit.Token);
+        }, Throws.InstanceOf<ConfigurationException>().With.Message.Contain("no plain link"));
     }
 
     [Test]

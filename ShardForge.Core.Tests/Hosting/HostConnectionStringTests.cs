@@ -15,9 +15,11 @@ using Npgsql;
 using NUnit.Framework.Constraints;
 using ShardForge.Admin;
 using ShardForge.Backup;
+using ShardForge.Common;
 using ShardForge.Hosting;
 using ShardForge.Hosting.Connections;
 using ShardForge.Metadata;
+using ShardForge.Metadata.Formats;
 using ShardForge.Testing;
 
 namespace ShardForge.Tests.Hosting;
@@ -530,9 +532,15 @@ public sealed class HostConnectionStringTests
             await QueryAsync(old.ConnectionString, statement);
         if (way == "finished")
             await old.Admin.FinishUpgradeAsync();
+
+        // This build has raised the level. A directory or a backup of version 0.6 still has its own.
+        ClusterState last = old.Node.ClusterState with { FeatureLevel = FeatureLevels.Release06 };
+        old.Node.Transactions.Features = new(() => last.FeatureLevel, () => last.FeatureLevel, static (_, _) => new(false));
         if (way == "recovered")
         {
             await old.DisposeAsync();
+            string topology = Path.Combine(directory, MetadataFile.TopologyName);
+            MetadataFile.Save(PhysicalFileSystem.Instance, topology, MetadataFile.TopologyMagic, ClusterStateCodec.Encode(last));
             await using StoppedNode survivor = StoppedNode.Open(directory);
             await using ShardForgeCluster recovered = await ShardForgeCluster.OpenAsync(config);
             await (await ClusterRecovery.PlanAsync([survivor])).CopyToAsync(recovered.Admin);

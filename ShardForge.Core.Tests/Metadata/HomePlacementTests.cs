@@ -118,12 +118,11 @@ public sealed class HomePlacementTests
             .Select(static shard => shard.Group.Replicas.Count), Has.All.EqualTo(3));
     }
 
-    [TestCase(3, FeatureLevels.PlacementByLoad, 8)]
-    [TestCase(12, FeatureLevels.PlacementByLoad, 36)]
-    [TestCase(12, FeatureLevels.PlacementByLoad - 1, 8)]
-    public void R280_An_idle_cluster_gets_three_shards_for_each_node(int nodes, int level, int shards)
+    [TestCase(3, 8)]
+    [TestCase(12, 36)]
+    public void R280_An_idle_cluster_gets_three_shards_for_each_node(int nodes, int shards)
     {
-        _state = Form(nodes) with { FeatureLevel = level };
+        _state = Form(nodes);
         Settle();
         Assert.That(_state.Shards, Has.Count.EqualTo(shards));
     }
@@ -338,8 +337,7 @@ public sealed class HomePlacementTests
         }
     }
 
-    private static ClusterState Form(int nodes, int shards = 8) =>
-        States.Formation(nodes, shards, replicationFactor: 3) with { FeatureLevel = FeatureLevels.PlacementByLoad };
+    private static ClusterState Form(int nodes, int shards = 8) => States.Formation(nodes, shards, replicationFactor: 3);
 
     private static SlotRange Cell(int number) => SlotRange.Part(number, 256);
 

@@ -17,20 +17,20 @@ internal sealed class MembershipPolicyTests
     public void A_member_is_accepted() => Assert.That(Check(Member()), Is.EqualTo(RefusalCode.None));
 
     [Test]
-    public void R195_A_node_before_0_6_is_refused_and_holds_up_the_upgrade_only_if_it_is_a_member()
+    public void R195_A_node_before_0_7_is_refused_and_holds_up_the_upgrade_only_if_it_is_a_member()
     {
-        Assert.That(Check(Member() with { NodeId = "n9", FeatureLevel = 6 }), Is.EqualTo(RefusalCode.FeatureLevel));
+        Assert.That(Check(Member() with { NodeId = "n9", FeatureLevel = 7 }), Is.EqualTo(RefusalCode.FeatureLevel));
         Assert.That(_policy.Unsupported.Describe("n1"), Is.Null);
         Assert.That(Check(Member() with { FeatureLevel = 3, Purpose = HandshakePurpose.Call }), Is.EqualTo(RefusalCode.FeatureLevel));
         Assert.That(_policy.Unsupported.Describe("n1"), Does.Contain("while n2 runs 0.2.0"));
     }
 
     [Test]
-    public void R195_A_client_node_before_0_6_is_refused_and_named()
+    public void R195_A_client_node_before_0_7_is_refused_and_named()
     {
-        HandshakeHello client = Member() with { NodeId = "web", Role = PeerRole.Client, FeatureLevel = 6 };
+        HandshakeHello client = Member() with { NodeId = "web", Role = PeerRole.Client, FeatureLevel = 7 };
         Assert.That(Check(client), Is.EqualTo(RefusalCode.FeatureLevel));
-        Assert.That(_policy.Unsupported.Describe("n1"), Does.Contain("while web runs 0.5.0"));
+        Assert.That(_policy.Unsupported.Describe("n1"), Does.Contain("while web runs 0.6.0"));
     }
 
     [Test]
@@ -200,7 +200,7 @@ internal sealed class MembershipPolicyTests
         InstanceId = new Guid(2, 0, 0, new byte[8]),
         OpenCounter = 1,
         LogEnd = 100,
-        FeatureLevel = 7,
+        FeatureLevel = FeatureLevels.MinSupported,
         AdvertisedEndPoint = new IPEndPoint(IPAddress.Loopback, 1),
     };
 

@@ -274,22 +274,22 @@ internal sealed class MetadataServiceTests
         await using MetadataNodes nodes = new();
         for (int number = 1; number <= 3; number++)
             await nodes.StartAsync(
-                number, static options => options with { Members = MetadataNodes.Members(3), SupportedFeatureLevel = 7 });
+                number, static options => options with { Members = MetadataNodes.Members(3), SupportedFeatureLevel = 8 });
         await NextAsync(nodes["n1"]);
         for (int number = 1; number <= 3; number++)
         {
-            Assert.That(await nodes["n1"].RaiseFeatureLevelAsync(8, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.False);
+            Assert.That(await nodes["n1"].RaiseFeatureLevelAsync(9, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.False);
             await nodes.StopAsync(number);
             await nodes.StartAsync(
-                number, static options => options with { Members = MetadataNodes.Members(3), SupportedFeatureLevel = 8 });
+                number, static options => options with { Members = MetadataNodes.Members(3), SupportedFeatureLevel = 9 });
             await MetadataNodes.WaitAsync(
-                () => nodes.Services.All(service => service.Current?.FindNode($"n{number}")!.SupportedFeatureLevel == 8),
+                () => nodes.Services.All(service => service.Current?.FindNode($"n{number}")!.SupportedFeatureLevel == 9),
                 $"the new build of n{number}");
         }
 
-        Assert.That(nodes["n1"].State.FeatureLevel, Is.EqualTo(7));
-        Assert.That(await nodes["n2"].RaiseFeatureLevelAsync(8, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.True);
-        await MetadataNodes.WaitAsync(() => nodes.Services.All(static service => service.Current?.FeatureLevel == 8), "the level");
+        Assert.That(nodes["n1"].State.FeatureLevel, Is.EqualTo(8));
+        Assert.That(await nodes["n2"].RaiseFeatureLevelAsync(9, CancellationToken.None).AsTask().WaitAsync(s_limit), Is.True);
+        await MetadataNodes.WaitAsync(() => nodes.Services.All(static service => service.Current?.FeatureLevel == 9), "the level");
     }
 
     [Test]

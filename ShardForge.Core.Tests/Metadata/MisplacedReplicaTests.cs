@@ -37,8 +37,9 @@ internal sealed class MisplacedReplicaTests
         // A shard without a majority cannot change its members. So it keeps the replica on the dead node, which may be its only copy.
         foreach (ShardInfo shard in state.Shards.Where(shard => PlacementPlanner.HasMajority(state, shard.Group.Replicas, IsUp)))
         {
+            int wanted = Placement.FactorOf(shard.Slots, factor, state.Nodes.Count(static node => node.Labels == "disk=ssd"));
             Assert.That((shard.Group.Replicas.Count, shard.Group.Replicas.Count(replica => good.Contains(replica.NodeId))),
-                Is.EqualTo((factor, Math.Min(factor, good.Length))), $"seed {seed}");
+                Is.EqualTo((wanted, Math.Min(wanted, good.Length))), $"seed {seed}");
         }
 
         bool IsUp(string node) => !dead.Contains(node);

@@ -12,14 +12,13 @@ namespace ShardForge.Tests.Metadata;
 [Parallelizable(ParallelScope.All)]
 internal sealed class PlacementPlannerTests
 {
-    [TestCase(5, 3, FeatureLevels.CatalogReplicas, 5)]
-    [TestCase(9, 3, FeatureLevels.CatalogReplicas, 5)]
-    [TestCase(4, 3, FeatureLevels.CatalogReplicas, 3)]
-    [TestCase(5, 1, FeatureLevels.CatalogReplicas, 1)]
-    [TestCase(5, 3, FeatureLevels.CatalogReplicas - 1, 3)]
-    public void R272_The_shard_of_the_catalog_gets_as_many_replicas_as_the_metadata_group(int nodes, int factor, int level, int wanted)
+    [TestCase(5, 3, 5)]
+    [TestCase(9, 3, 5)]
+    [TestCase(4, 3, 3)]
+    [TestCase(5, 1, 1)]
+    public void R272_The_shard_of_the_catalog_gets_as_many_replicas_as_the_metadata_group(int nodes, int factor, int wanted)
     {
-        World world = new(nodes, shards: 4, factor, level: level);
+        World world = new(nodes, shards: 4, factor);
         world.Settle();
         Assert.That(world.ReplicaCounts(), Is.EqualTo([wanted, factor, factor, factor]));
     }
@@ -27,7 +26,7 @@ internal sealed class PlacementPlannerTests
     [Test]
     public void A_newly_formed_cluster_needs_no_placement_step([Values(1, 2, 3, 5)] int nodes)
     {
-        World world = new(nodes, shards: 8, Math.Min(3, nodes));
+        World world = new(nodes, shards: 8, Math.Min(3, nodes), isNew: true);
         Assert.That(world.Plan(), Is.Empty);
     }
 
@@ -195,7 +194,8 @@ internal sealed class PlacementPlannerTests
 
         world.Settle();
         int active = world.State.Nodes.Count(static node => node.IsActive);
-        Assert.That(world.ReplicaCounts(), Is.All.EqualTo(Math.Min(3, active)), $"seed {seed}");
+        Assert.That(world.ReplicaCounts(),
+            Is.EqualTo(world.State.Shards.Select(shard => Placement.FactorOf(shard.Slots, Math.Min(3, active), active))), $"seed {seed}");
         Assert.That(world.State.MetadataGroup.Replicas, Has.Count.EqualTo(Placement.MetadataReplicaCount(active)), $"seed {seed}");
         world.AssertBalanced();
         Assert.That(
@@ -226,9 +226,9 @@ internal sealed class PlacementPlannerTests
     {
         private MetadataImage _image;
 
-        public World(int nodes, int shards, int factor, bool grows = false, int level = FeatureLevels.First)
+        public World(int nodes, int shards, int factor, bool grows = false, bool isNew = false)
         {
-            ClusterState state = States.Formation(nodes, shards, factor) with { FeatureLevel = level };
+            ClusterState state = States.Formation(nodes, shards, factor, isNew);
             _image = MetadataImage.OfFormation(state with { Settings = state.Settings with { GrowsReplication = grows } });
         }
 

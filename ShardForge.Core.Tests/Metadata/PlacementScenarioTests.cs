@@ -87,7 +87,8 @@ internal sealed class PlacementScenarioTests
             switch (words[0])
             {
                 case "cluster":
-                    _image = MetadataImage.OfFormation(States.Formation(int.Parse(words[1]), int.Parse(words[2]), int.Parse(words[3])));
+                    _image = MetadataImage.OfFormation(
+                        States.Formation(int.Parse(words[1]), int.Parse(words[2]), int.Parse(words[3]), isNew: true));
                     foreach (ShardId group in Groups)
                         _members.Add(group, [.. State.FindGroup(group)!.Replicas]);
                     break;
@@ -135,7 +136,7 @@ internal sealed class PlacementScenarioTests
 
         /// <summary>Whether no node is leaving, and the metadata and the groups agree on the right number of members.</summary>
         public bool IsAsItShouldBe => !State.Nodes.Any(static node => node.IsLeaving)
-            && State.Shards.All(shard => shard.Group.Replicas.Count == Math.Min(3, ActiveCount))
+            && State.Shards.All(shard => shard.Group.Replicas.Count == Placement.FactorOf(shard.Slots, Math.Min(3, ActiveCount), ActiveCount))
             && Groups.All(group => _members[group].ToHashSet().SetEquals(State.FindGroup(group)!.Replicas));
 
         /// <summary>Whether every group keeps a majority with its data if a node's disk is lost.</summary>

@@ -13,7 +13,7 @@ internal sealed class PlacementTests
     {
         foreach ((int nodes, int factor, int shards) in Shapes())
         {
-            PlacementPlan plan = Placement.Place(NodeIds(nodes), shards, factor);
+            PlacementPlan plan = Placement.Place(NodeIds(nodes), shards, _ => factor);
             string shape = $"{nodes} nodes, {factor} replicas, {shards} shards";
             Dictionary<string, int> replicas = NodeIds(nodes).ToDictionary(static node => node, static _ => 0);
             Dictionary<string, int> leaders = new(replicas);
@@ -33,7 +33,7 @@ internal sealed class PlacementTests
     [Test]
     public void Replica_ids_are_unique_and_below_the_next_one()
     {
-        PlacementPlan plan = Placement.Place(NodeIds(5), 7, 3);
+        PlacementPlan plan = Placement.Place(NodeIds(5), 7, static _ => 3);
         ulong[] ids = [.. plan.MetadataGroup.Replicas.Concat(plan.Shards.SelectMany(static shard => shard.Group.Replicas)).Select(
             static replica => replica.Replica.Value)];
         Assert.That(ids, Is.Unique);
@@ -43,7 +43,7 @@ internal sealed class PlacementTests
     [Test]
     public void Shards_cover_every_slot_once([Values(1, 3, 8, 1000, 65536)] int shards)
     {
-        PlacementPlan plan = Placement.Place(["a"], shards, 1);
+        PlacementPlan plan = Placement.Place(["a"], shards, static _ => 1);
         int next = 0;
         foreach (ShardInfo shard in plan.Shards)
         {
@@ -61,7 +61,7 @@ internal sealed class PlacementTests
     [TestCase(5, 5)]
     [TestCase(9, 5)]
     public void R41_the_metadata_group_has_an_odd_number_of_replicas_up_to_five(int nodes, int replicas) =>
-        Assert.That(Placement.Place(NodeIds(nodes), 1, 1).MetadataGroup.Replicas, Has.Count.EqualTo(replicas));
+        Assert.That(Placement.Place(NodeIds(nodes), 1, static _ => 1).MetadataGroup.Replicas, Has.Count.EqualTo(replicas));
 
     private static IEnumerable<(int Nodes, int Factor, int Shards)> Shapes()
     {

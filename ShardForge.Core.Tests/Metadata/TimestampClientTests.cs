@@ -20,12 +20,12 @@ internal sealed class TimestampClientTests
         sender.Requests[0].Answer(new Timestamp(10));
         Assert.That(await first, Is.EqualTo(new Timestamp(10)));
         await MetadataNodes.WaitAsync(() => sender.Requests.Count == 2, "the second request");
-        Assert.That(sender.Requests[1].Count, Is.EqualTo(2));
+        Assert.That(sender.Requests[1].Count, Is.EqualTo(Timestamp.Spacing + 1));
         Assert.That(second.IsCompleted, Is.False);
         sender.Requests[1].Answer(new Timestamp(20));
         Assert.That(await second, Is.EqualTo(new Timestamp(20)));
-        Assert.That(await third, Is.EqualTo(new Timestamp(21)));
-        Assert.That(client.LastKnown, Is.EqualTo(new Timestamp(21)));
+        Assert.That(await third, Is.EqualTo(new Timestamp(20 + Timestamp.Spacing)));
+        Assert.That(client.LastKnown, Is.EqualTo(new Timestamp(20 + Timestamp.Spacing)));
     }
 
     [Test]
@@ -53,16 +53,18 @@ internal sealed class TimestampClientTests
         {
             // These callers arrive while the previous request is in flight.
             Task<Timestamp>[] callers = [.. Enumerable.Range(0, 1_000).Select(_ => client.NextAsync(default).AsTask())];
-            ulong first = 10_000 * (ulong)(batch + 1);
+            ulong first = 100_000 * (ulong)(batch + 1);
             sender.Requests[batch].Answer(new Timestamp(first));
             Assert.That(
-                await Task.WhenAll(waiting), Is.EqualTo(Enumerable.Range(0, waiting.Length).Select(i => new Timestamp(first + (ulong)i))));
+                await Task.WhenAll(waiting),
+                Is.EqualTo(Enumerable.Range(0, waiting.Length).Select(i => new Timestamp(first + (ulong)(i * Timestamp.Spacing)))));
             waiting = callers;
             await MetadataNodes.WaitAsync(() => sender.Requests.Count > batch + 1, "the request for all of them");
         }
 
-        Assert.That(sender.Requests.Select(static request => request.Count), Is.EqualTo(new[] { 1, 1_000, 1_000, 1_000, 1_000 }));
-        sender.Requests[^1].Answer(new Timestamp(90_000));
+        Assert.That(sender.Requests.Select(static request => request.Count),
+            Is.EqualTo(Enumerable.Repeat((999 * Timestamp.Spacing) + 1, 4).Prepend(1)));
+        sender.Requests[^1].Answer(new Timestamp(900_000));
         await Task.WhenAll(waiting);
     }
 
@@ -75,10 +77,10 @@ internal sealed class TimestampClientTests
         Task<Timestamp> second = client.NextAsync(default).AsTask();
         sender.Requests[0].Answer(null);
         await MetadataNodes.WaitAsync(() => sender.Requests.Count == 2, "the second request");
-        Assert.That(sender.Requests[1].Count, Is.EqualTo(2));
+        Assert.That(sender.Requests[1].Count, Is.EqualTo(Timestamp.Spacing + 1));
         sender.Requests[1].Answer(new Timestamp(20));
         Assert.That(await first, Is.EqualTo(new Timestamp(20)));
-        Assert.That(await second, Is.EqualTo(new Timestamp(21)));
+        Assert.That(await second, Is.EqualTo(new Timestamp(20 + Timestamp.Spacing)));
     }
 
     [Test]

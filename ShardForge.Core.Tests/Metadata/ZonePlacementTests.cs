@@ -30,7 +30,8 @@ internal sealed class ZonePlacementTests
             }
         }
 
-        Assert.That(state.Shards.Select(static shard => shard.Group.Replicas.Count), Has.All.EqualTo(Math.Min(factor, nodeCount)));
+        Assert.That(state.Shards.Select(static shard => shard.Group.Replicas.Count),
+            Is.EqualTo(state.Shards.Select(shard => Placement.FactorOf(shard.Slots, factor, nodeCount))));
     }
 
     [Test]

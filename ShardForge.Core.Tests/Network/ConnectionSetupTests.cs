@@ -1,7 +1,6 @@
 using System.Collections.Concurrent;
 using System.IO.Pipelines;
 using System.Net;
-using Microsoft.Extensions.Logging;
 using NUnit.Framework;
 using ShardForge.Network;
 
@@ -46,19 +45,6 @@ public sealed class ConnectionSetupTests
 
         Assert.That(await small.AskAsync("node-2", payload), Is.EqualTo(payload));
         Assert.That(await large.AskAsync("node-1", payload), Is.EqualTo(payload));
-    }
-
-    [Test]
-    public async Task A_non_loopback_listener_logs_a_warning_and_a_loopback_one_does_not()
-    {
-        await using PeerWorld world = new(TransportKind.Tcp);
-        Lines beyond = new(), loopback = new();
-
-        world.Add("node-1", with: options => options with { ListenEndPoint = new IPEndPoint(IPAddress.Any, 0), Logger = beyond });
-        world.Add("node-2", with: options => options with { Logger = loopback });
-
-        Assert.That(beyond.Written, Has.One.StartsWith("Warning").And.Contains("neither encrypted nor authenticated"));
-        Assert.That(loopback.Written, Has.None.StartsWith("Warning"));
     }
 
     [Test]
@@ -127,19 +113,6 @@ public sealed class ConnectionSetupTests
                 }
             }
         }
-    }
-
-    private sealed class Lines : ILogger
-    {
-        public ConcurrentQueue<string> Written { get; } = new();
-
-        public IDisposable? BeginScope<TState>(TState state) where TState : notnull => null;
-
-        public bool IsEnabled(LogLevel logLevel) => true;
-
-        public void Log<TState>(
-            LogLevel logLevel, EventId eventId, TState state, Exception? exception, Func<TState, Exception?, string> formatter) =>
-            Written.Enqueue($"{logLevel}: {formatter(state, exception)}");
     }
 
     /// <summary>A stand-in for TLS that inverts every bit.</summary>

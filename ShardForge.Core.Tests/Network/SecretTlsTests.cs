@@ -4,28 +4,28 @@ using ShardForge.Network;
 
 namespace ShardForge.Tests.Network;
 
-/// <summary>A secret encrypts the links. A node without <see cref="SecretTls"/> speaks as version 0.6 does.</summary>
+/// <summary>A secret encrypts the links.</summary>
 [Parallelizable(ParallelScope.All)]
 internal sealed class SecretTlsTests
 {
-    private const string Secret = "the secret of the cluster", Other = "the secret of another one", Weak = "weak";
+    private const string Secret = "the secret of the cluster", Other = "the secret of another one";
 
     [Test]
     public async Task Nodes_with_one_secret_connect([Values(TransportKind.Tcp, TransportKind.InMemory)] TransportKind kind)
     {
         await using PeerWorld world = new(kind);
-        (PeerNetwork client, _) = await world.PairAsync(with: New(isUpgrading: false, Secret));
+        (PeerNetwork client, _) = await world.PairAsync(with: WithTls(Secret));
         byte[] payload = new byte[300_000];
         new Random(1).NextBytes(payload);
         Assert.That(await client.AskAsync("node-2", payload), Is.EqualTo(payload));
     }
 
     [Test]
-    public async Task A_new_node_refuses_another_new_one_without_a_strong_secret_in_common([Values] bool isOptional)
+    public async Task A_node_refuses_another_without_a_secret_in_common([Values] bool isOptional)
     {
         await using PeerWorld world = new(TransportKind.InMemory);
-        PeerNetwork first = world.Add("node-1", with: New(true, isOptional, Secret, Weak));
-        PeerNetwork second = world.Add("node-2", with: New(true, isOptional, Other, Weak));
+        PeerNetwork first = world.Add("node-1", with: WithTls(Secret, isOptional));
+        PeerNetwork second = world.Add("node-2", with: WithTls(Other, isOptional));
         Assert.That(await RefusalAsync(first, second), Does.Contain("different values of ClusterSecret"));
     }
 
@@ -34,7 +34,7 @@ internal sealed class SecretTlsTests
     {
         using X509Certificate2 certificate = TestCertificates.SelfSigned("shardforge-secret");
         await using PeerWorld world = new(TransportKind.InMemory);
-        PeerNetwork client = world.Add("node-1", with: New(false, Secret)), server = world.Add("node-2", with: New(false, Secret));
+        PeerNetwork client = world.Add("node-1", with: WithTls(Secret)), server = world.Add("node-2", with: WithTls(Secret));
         using ITransportListener relay = world.Transport(2).Listen(PeerWorld.AnyPort);
         Task probe = client.ProbeAsync(relay.EndPoint, PeerWorld.Patience).AsTask();
 
@@ -42,7 +42,7 @@ internal sealed class SecretTlsTests
         SslStream stream = new(new ConnectionStream(accepted));
         await stream.AuthenticateAsServerAsync(certificate);
         await using TlsConnection near = new(accepted, stream);
-        await using ITransportConnection far = await new SecretTls(static () => false).SecureAsync(
+        await using ITransportConnection far = await SecretTls.SecureAsync(
             await world.Transport(2).ConnectAsync(server.ListenEndPoint!, CancellationToken.None), LinkDirection.Outgoing, default);
         Task copying = Task.WhenAll(near.Input.CopyToAsync(far.Output), far.Input.CopyToAsync(near.Output));
 
@@ -53,39 +53,15 @@ internal sealed class SecretTlsTests
     }
 
     [TestCase(Secret)]
-    [TestCase(Weak)]
     [TestCase(null)]
-    public async Task Plain_links_with_an_old_node_end_with_the_upgrade(string? secret)
+    public async Task A_plain_link_is_neither_accepted_nor_dialled(string? secret)
     {
-        bool isUpgrading = true;
         await using PeerWorld world = new(TransportKind.Tcp);
-        PeerNetwork old = world.Add("node-1", with: Old(secret)), next = world.Add("node-2", with: options => options with
-        {
-            SecretTls = new(() => Volatile.Read(ref isUpgrading)),
-            Secret = new([Secret, Weak], isOptional: secret is null),
-        });
-        old.SetAddress("node-2", next.ListenEndPoint!);
-        next.SetAddress("node-1", old.ListenEndPoint!);
-        await PeerWorld.UntilAsync(() => old.IsConnected("node-2") && next.IsConnected("node-1"));
+        PeerNetwork plain = world.Add("node-1", with: WithoutTls(secret));
+        PeerNetwork encrypted = world.Add("node-2", with: WithTls(Secret, isOptional: secret is null));
 
-        Volatile.Write(ref isUpgrading, false);
-        next.ReviewPlainLinks();
-
-        await PeerWorld.UntilAsync(() => !old.IsConnected("node-2") && !next.IsConnected("node-1"));
-        Assert.That(await RefusalAsync(old, next), Does.Contain("no plain link"));
-        Assert.That(await RefusalAsync(next, old), Does.Contain("does not answer with TLS"));
-    }
-
-    [Test]
-    public async Task A_node_without_a_cluster_accepts_plain_links_once_an_old_node_has_accepted_it()
-    {
-        await using PeerWorld world = new(TransportKind.InMemory);
-        PeerNetwork old = world.Add("node-1", with: Old(Secret)), empty = world.Add("node-2", with: New(isUpgrading: null, Secret));
-        Assert.That(await RefusalAsync(old, empty), Does.StartWith("No connection"));
-
-        await empty.ProbeAsync(old.ListenEndPoint!, PeerWorld.Patience);
-
-        Assert.That((await old.ProbeAsync(empty.ListenEndPoint!, PeerWorld.Patience)).NodeId, Is.EqualTo("node-2"));
+        Assert.That(await RefusalAsync(plain, encrypted), Does.Contain("no plain link"));
+        Assert.That(await RefusalAsync(encrypted, plain), Does.Contain("does not answer with TLS"));
     }
 
     [Test]
@@ -94,8 +70,8 @@ internal sealed class SecretTlsTests
         using X509Certificate2 authority = TestCertificates.Authority("a"), own = TestCertificates.SignedBy(authority, "n1");
         PeerTlsOptions tls = new() { Certificate = () => own, TrustedRoots = () => [authority] };
         await using PeerWorld world = new(TransportKind.Tcp);
-        PeerNetwork without = world.Add("node-1", with: New(false, Secret));
-        PeerNetwork certified = world.Add("node-2", with: options => (isOptional ? New(false, Secret) : Old(Secret))(options) with
+        PeerNetwork without = world.Add("node-1", with: WithTls(Secret));
+        PeerNetwork certified = world.Add("node-2", with: options => (isOptional ? WithTls(Secret) : WithoutTls(Secret))(options) with
         {
             Security = new TlsConnectionSecurity(tls, TimeProvider.System) { IsOptional = isOptional },
         });
@@ -117,11 +93,9 @@ internal sealed class SecretTlsTests
         }
     }
 
-    private static Func<PeerNetworkOptions, PeerNetworkOptions> New(bool? isUpgrading, string secret) => New(isUpgrading, false, secret);
+    private static Func<PeerNetworkOptions, PeerNetworkOptions> WithTls(string secret, bool isOptional = false) =>
+        options => options with { HasSecretTls = true, Secret = new([secret], isOptional) };
 
-    private static Func<PeerNetworkOptions, PeerNetworkOptions> New(bool? isUpgrading, bool isOptional, params string[] secrets) =>
-        options => options with { SecretTls = new(() => isUpgrading), Secret = new(secrets, isOptional) };
-
-    private static Func<PeerNetworkOptions, PeerNetworkOptions> Old(string? secret) =>
+    private static Func<PeerNetworkOptions, PeerNetworkOptions> WithoutTls(string? secret) =>
         options => options with { Secret = secret is null ? null : new([secret], isOptional: false) };
 }

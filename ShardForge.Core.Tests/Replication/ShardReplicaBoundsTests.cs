@@ -415,6 +415,7 @@ internal sealed class ShardReplicaBoundsTests
             Directory = "/shards/r9",
             StorageEngine = StorageEngines.InMemory(),
             Timestamps = oracle.CreateSource(),
+            TimestampSpacing = 1,
         };
         byte[] entry = new byte[ShardEntry.HeaderBytes + 16];
         ShardEntry.WriteHeader(entry, default, closed: new(7));

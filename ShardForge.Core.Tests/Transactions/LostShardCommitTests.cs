@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Mvcc;
 using ShardForge.Replication.Protocol;
 using ShardForge.Replication.Staging;
@@ -115,23 +114,19 @@ internal sealed class LostShardCommitTests
     }
 
     [Test]
-    public async Task R123_A_large_commit_needs_only_the_shards_that_it_has_reached_if_the_level_allowed_that_at_its_first_round(
-        [Values] bool wasAgreed)
+    public async Task R123_A_large_commit_needs_only_the_shards_that_it_has_reached()
     {
         await using StubShards world = new();
-        int level = FeatureLevels.StagedReach - (wasAgreed ? 0 : 1);
-        world.Context.Features = new(() => level, () => level, static (_, _) => new(false));
         ClientTransaction transaction = world.Begin();
         transaction.AllowStaging();
         transaction.PutOwned(Row(InSecond), [1]);
         await transaction.Staging.StageAsync(mayOverlap: false, default);
-        level = FeatureLevels.StagedReach;
         transaction.PutOwned(Row(InSecond + 1), [1]);
         await transaction.CommitAsync(default);
         await world.DrainAsync();
-        Assert.That(world.ShardsOf(static _ => true).Distinct(), Is.EqualTo(wasAgreed ? new[] { 2 } : [1, 2]));
+        Assert.That(world.ShardsOf(static _ => true).Distinct(), Is.EqualTo([2]));
         Assert.That(world.Sent(WriteStep.Stage).Select(StagingRequests.RecordOf).First(static each => each.Phase == StagedPhase.Prepared)
-            .Reach?.Slots, Is.EqualTo(wasAgreed ? world.Current.Shards[1].Slots : null));
+            .Reach?.Slots, Is.EqualTo(world.Current.Shards[1].Slots));
     }
 
     [Test]

@@ -122,16 +122,15 @@ public abstract class AdminClient : IClusterAdmin
         AskAsync<AdminValue>(new() { Command = AdminCommand.DropHold, Name = name }, cancellationToken);
 
     /// <inheritdoc/>
-    public Task<IReadOnlyList<TableOverview>> GetTablesInDatabaseAsync(string database, CancellationToken cancellationToken = default) =>
-        AskAsync<IReadOnlyList<TableOverview>>(new() { Command = AdminCommand.TablesInDatabase, Database = database }, cancellationToken);
-
-    /// <inheritdoc/>
     public Task<IReadOnlyList<DatabaseOverview>> GetDatabasesAsync(CancellationToken cancellationToken = default) =>
         AskAsync<IReadOnlyList<DatabaseOverview>>(new() { Command = AdminCommand.Databases }, cancellationToken);
 
     /// <inheritdoc/>
-    public Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default) =>
-        AskAsync<IReadOnlyList<TableOverview>>(new() { Command = AdminCommand.Tables }, cancellationToken);
+    public Task<IReadOnlyList<TableOverview>> GetTablesAsync(string? database = null, CancellationToken cancellationToken = default) =>
+        AskAsync<IReadOnlyList<TableOverview>>(
+            string.IsNullOrEmpty(database) ? new() { Command = AdminCommand.Tables }
+                : new() { Command = AdminCommand.TablesInDatabase, Database = database },
+            cancellationToken);
 
     /// <inheritdoc/>
     public Task<ClusterListing<StatementOverview>> GetStatementsAsync(int limit = 100, CancellationToken cancellationToken = default) =>
@@ -218,10 +217,7 @@ public abstract class AdminClient : IClusterAdmin
     public abstract Task WriteAsync(WriteBatch batch, CancellationToken cancellationToken = default);
 
     /// <inheritdoc/>
-    public abstract Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default);
-
-    /// <inheritdoc/>
-    public abstract Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default);
+    public abstract Task<IAdminSqlSession> OpenSqlAsync(string? database = null, CancellationToken cancellationToken = default);
 
     /// <inheritdoc/>
     public abstract Task<IAdminSqlSession> OpenSqlAsRoleAsync(

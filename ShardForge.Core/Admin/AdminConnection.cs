@@ -147,14 +147,11 @@ public sealed class AdminConnection : AdminClient, IAsyncDisposable
     }
 
     /// <inheritdoc/>
-    public override async Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default) =>
-        new RemoteSqlSession(await RentAsync(cancellationToken).ConfigureAwait(false));
-
-    /// <inheritdoc/>
-    public override async Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default)
+    public override async Task<IAdminSqlSession> OpenSqlAsync(string? database = null, CancellationToken cancellationToken = default)
     {
-        ArgumentException.ThrowIfNullOrEmpty(database);
         AdminStream stream = await RentAsync(cancellationToken).ConfigureAwait(false);
+        if (string.IsNullOrEmpty(database))
+            return new RemoteSqlSession(stream);
         try
         {
             await stream.SendAsync(new() { Command = AdminCommand.OpenDatabase, Database = database }, cancellationToken)

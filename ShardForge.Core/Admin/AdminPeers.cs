@@ -125,7 +125,7 @@ internal enum AdminQuestion : byte
     /// <summary>The answer is a <see cref="NodeMetrics"/>.</summary>
     Metrics = 19,
 
-    /// <summary>No question, but followed by a <see cref="ServiceReport"/>. A node before version 0.5 ignores it.</summary>
+    /// <summary>No question, but followed by a <see cref="ServiceReport"/>.</summary>
     Services = 20,
 
     /// <summary>The answer is a <see cref="PurgeReport"/>.</summary>
@@ -134,6 +134,6 @@ internal enum AdminQuestion : byte
     /// <summary>The same, with the bytes under each data key.</summary>
     PurgeAndKeys = 22,
 
-    /// <summary>No question, but an administrator's <see cref="IClusterAdmin.AdoptAsync"/>. A node of 0.6 ignores it.</summary>
+    /// <summary>No question, but an administrator's <see cref="IClusterAdmin.AdoptAsync"/>.</summary>
     Adopt = 23,
 }

@@ -158,7 +158,7 @@ internal sealed class AdminSession(
 
     private async Task<AdminFrame> CopyFromAsync(AdminRequest request, CancellationToken cancellationToken)
     {
-        _sql ??= await admin.OpenSqlAsync(cancellationToken).ConfigureAwait(false);
+        _sql ??= await admin.OpenSqlAsync(database: null, cancellationToken).ConfigureAwait(false);
         RemoteCopyIn copy = _copy ??= new RemoteCopyIn(_sql, Needed(request.Text));
         if (request.Data is { } data)
             return Answer(await copy.AddAsync(data, cancellationToken).ConfigureAwait(false), AdminJson.Default.Boolean);
@@ -177,7 +177,7 @@ internal sealed class AdminSession(
     {
         if (_sql is not null)
             throw new InvalidOperationException("The connection has a SQL session already. Nothing was done.");
-        _sql = await admin.OpenSqlInDatabaseAsync(database, cancellationToken).ConfigureAwait(false);
+        _sql = await admin.OpenSqlAsync(database, cancellationToken).ConfigureAwait(false);
         return Answer(new SqlPart(), AdminJson.Default.SqlPart);
     }
 
@@ -186,7 +186,7 @@ internal sealed class AdminSession(
         string text = Needed(request.Text);
         if (_copy is not null)
             throw new InvalidOperationException("The data of a COPY has not ended. Nothing was done.");
-        _sql ??= await admin.OpenSqlAsync(cancellationToken).ConfigureAwait(false);
+        _sql ??= await admin.OpenSqlAsync(database: null, cancellationToken).ConfigureAwait(false);
         IAsyncEnumerable<SqlPart> parts =
             request.TakesCopyData ? _sql.CopyToAsync(text, cancellationToken) : _sql.RunAsync(text, cancellationToken);
         await foreach (SqlPart part in parts.ConfigureAwait(false))

@@ -122,10 +122,10 @@ internal sealed record NodeReport
     /// <summary>The smoothed round-trip times to other nodes in milliseconds.</summary>
     public required Dictionary<string, double> RoundTrips { get; init; }
 
-    /// <summary>The recommendations about the node's own settings. A node of 0.6 leaves them out.</summary>
+    /// <summary>The recommendations about the node's own settings.</summary>
     public IReadOnlyList<string>? Recommendations { get; init; }
 
-    /// <summary>The names of the node's backup stores. A node of 0.6 leaves them out.</summary>
+    /// <summary>The names of the node's backup stores.</summary>
     public IReadOnlyList<string>? BackupStores { get; init; }
 }
 

@@ -170,7 +170,6 @@ public interface IClusterAdmin
     /// </remarks>
     /// <param name="bytesPerSecond">The rate at which each node rewrites SSTables, or null for 64 MiB.</param>
     /// <param name="cancellationToken">Cancels the wait; the purge may still start.</param>
-    /// <exception cref="InvalidOperationException">A node runs an older version. Nothing was changed.</exception>
     Task<AdminAction> StartPurgeAsync(long? bytesPerSecond = null, CancellationToken cancellationToken = default);
 
     /// <summary>Returns the progress of the latest purge, what it is waiting for, and each node's bytes under each data key.</summary>
@@ -247,14 +246,10 @@ public interface IClusterAdmin
     Task<RestoreInfo> RestoreAsync(string folder, RestoreOptions options, CancellationToken cancellationToken = default);
 
     /// <summary>Opens an interactive SQL session.</summary>
-    /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default);
-
-    /// <summary>Opens an interactive SQL session in another database than the default one.</summary>
-    /// <param name="database">The database's name.</param>
+    /// <param name="database">The database's name. Null or empty means the default one.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="Sql.ShardForgeSqlException">There is no such database (3D000).</exception>
-    Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default);
+    Task<IAdminSqlSession> OpenSqlAsync(string? database = null, CancellationToken cancellationToken = default);
 
     /// <summary>
     /// Opens a SQL session with the privileges of a role, as if that role had logged in. Only the node's own process can do this.
@@ -272,15 +267,11 @@ public interface IClusterAdmin
     /// <param name="cancellationToken">Cancels the wait.</param>
     Task<IReadOnlyList<DatabaseOverview>> GetDatabasesAsync(CancellationToken cancellationToken = default);
 
-    /// <summary>Lists the SQL tables of the default database with their estimated sizes, sorted by schema and name.</summary>
-    /// <param name="cancellationToken">Cancels the wait.</param>
-    Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken cancellationToken = default);
-
     /// <summary>Lists the SQL tables of a database with their estimated sizes, sorted by schema and name.</summary>
-    /// <param name="database">The database's name.</param>
+    /// <param name="database">The database's name. Null or empty means the default one.</param>
     /// <param name="cancellationToken">Cancels the wait.</param>
     /// <exception cref="Sql.ShardForgeSqlException">There is no such database (3D000).</exception>
-    Task<IReadOnlyList<TableOverview>> GetTablesInDatabaseAsync(string database, CancellationToken cancellationToken = default);
+    Task<IReadOnlyList<TableOverview>> GetTablesAsync(string? database = null, CancellationToken cancellationToken = default);
 
     /// <summary>Lists the SQL statements that have taken the most time over all nodes, the most expensive first.</summary>
     /// <param name="limit">The maximum number of statements, at least 1.</param>

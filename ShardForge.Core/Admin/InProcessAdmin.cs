@@ -24,14 +24,8 @@ internal sealed class InProcessAdmin(IAdminHost host, AuditLog audit) : AdminCli
     public override Task WriteAsync(WriteBatch batch, CancellationToken cancellationToken = default) =>
         host.WriteAsync(batch, cancellationToken);
 
-    public override Task<IAdminSqlSession> OpenSqlAsync(CancellationToken cancellationToken = default) =>
-        LocalSqlSession.OpenAsync(host.Sql, database: null, role: null, isReadOnly: false, cancellationToken);
-
-    public override Task<IAdminSqlSession> OpenSqlInDatabaseAsync(string database, CancellationToken cancellationToken = default)
-    {
-        ArgumentException.ThrowIfNullOrEmpty(database);
-        return LocalSqlSession.OpenAsync(host.Sql, database, role: null, isReadOnly: false, cancellationToken);
-    }
+    public override Task<IAdminSqlSession> OpenSqlAsync(string? database = null, CancellationToken cancellationToken = default) =>
+        LocalSqlSession.OpenAsync(host.Sql, database is "" ? null : database, role: null, isReadOnly: false, cancellationToken);
 
     public override Task<IAdminSqlSession> OpenSqlAsRoleAsync(
         string role, bool readOnly, string? database = null, CancellationToken cancellationToken = default)

@@ -24,6 +24,6 @@ internal sealed record NodeHealthReport(string Version, bool CannotLead, IReadOn
     /// <summary>What the metadata group's leader recommends for the load, or null.</summary>
     public IReadOnlyList<string>? Advice { get; init; }
 
-    /// <summary>The timestamp from which the node's cluster owns its cold objects and backups (R268). Null from version 0.6.</summary>
+    /// <summary>The timestamp from which the node's cluster owns its cold objects and backups (R268).</summary>
     public ulong? OwnedSince { get; init; }
 }

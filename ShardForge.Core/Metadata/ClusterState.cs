@@ -51,7 +51,7 @@ internal sealed record ClusterState
     /// <summary>The number of replicas that a shard is certain to get once enough of these nodes are up.</summary>
     public int ReplicasWanted(ShardInfo shard, IReadOnlyCollection<NodeInfo> hosts) => Math.Min(hosts.Count,
         !shard.Slots.Contains(Slot.OfCatalog) ? ReplicationFactor : Placement.FactorOf(shard.Slots, ReplicationFactor,
-            hosts.Count(node => node.Stop is null && PlacementRules.Of(this).Allows(node.Labels)), FeatureLevel));
+            hosts.Count(node => node.Stop is null && PlacementRules.Of(this).Allows(node.Labels))));
 
     /// <summary>How long a node may be unreachable before its replicas are rebuilt elsewhere, or null if they never are.</summary>
     public TimeSpan? ReplaceAfter => ChangedSettings.Get(ClusterSetting.ReplaceAfter, otherwise: TimeSpan.FromMinutes(10));

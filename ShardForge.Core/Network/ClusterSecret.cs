@@ -26,18 +26,15 @@ internal sealed class ClusterSecret(IEnumerable<string> secrets, bool isOptional
     // PBKDF2 iterations, which slow offline guessing against a recorded exchange. The keys are derived once, for the first handshake.
     private const int IterationCount = 20_000;
 
-    private readonly (string Text, bool IsWeak)[] _secrets = [.. secrets.Distinct(StringComparer.Ordinal)
-        .Select(static secret => (Text: secret, IsWeak: SecretStrength.FindWeakness(secret) is not null))
-        .OrderBy(static secret => secret.IsWeak)];
+    private readonly string[] _secrets = [.. secrets.Distinct(StringComparer.Ordinal)];
 
     /// <summary>Whether peers with no secret are accepted too, except under <see cref="SecretTls"/>.</summary>
     public bool IsOptional => isOptional;
 
     private byte[][] Keys => field ??= Array.ConvertAll(_secrets, static secret =>
-        Rfc2898DeriveBytes.Pbkdf2(secret.Text, "ShardForge cluster secret"u8, IterationCount, HashAlgorithmName.SHA256, TokenBytes));
+        Rfc2898DeriveBytes.Pbkdf2(secret, "ShardForge cluster secret"u8, IterationCount, HashAlgorithmName.SHA256, TokenBytes));
 
-    /// <summary>The number of secrets that count on a connection. A weak one is only for nodes of 0.6, which have no binding.</summary>
-    public int Count(bool isBound) => _secrets.Count(secret => !(isBound && secret.IsWeak));
+    public int Count => _secrets.Length;
 
     /// <summary>
     /// Creates a challenge from the cryptographic generator, not the node's seeded one, because it must be unpredictable.
@@ -54,7 +51,7 @@ internal sealed class ClusterSecret(IEnumerable<string> secrets, bool isOptional
     /// <returns>The index of the secret with which the proof was made, or null if this node does not have it.</returns>
     public int? FindProved(byte[] proof, LinkDirection direction, byte[] challenges, byte[]? binding)
     {
-        for (int secret = 0; secret < Count(isBound: binding is not null); secret++)
+        for (int secret = 0; secret < Count; secret++)
         {
             if (CryptographicOperations.FixedTimeEquals(proof, Prove(secret, direction, challenges, binding)))
                 return secret;

@@ -15,7 +15,7 @@ internal sealed class FrameReader(
     PeerConnection connection, ITransportConnection transport, HandshakeOutcome handshake, PeerNetworkOptions options,
     PeerCounters counters, PeerCalls calls, RequestDispatcher requests) : IDisposable
 {
-    /// <summary>The code of a ping whose pong may use the responder's own connection. Versions before 0.5.0 ignore it.</summary>
+    /// <summary>The code of a ping whose pong may use the responder's own connection.</summary>
     public const ushort PongByOwnLink = 1;
 
     // Behind more traffic than this, a pong would measure the queue and not the link.

@@ -8,12 +8,6 @@ internal static partial class NetworkLog
     [LoggerMessage(2000, LogLevel.Debug, "{Node}: listening for peers on {EndPoint}")]
     public static partial void Listening(ILogger logger, string node, string endPoint);
 
-    [LoggerMessage(
-        2001, LogLevel.Warning,
-        "{Node}: the listener on {EndPoint} is reachable beyond this machine, and peer links are neither encrypted nor authenticated. "
-            + "Anybody who reaches it can join the cluster: set PeerTls, or a ClusterSecret without AllowPeersWithoutSecret")]
-    public static partial void ListeningBeyondLoopback(ILogger logger, string node, string endPoint);
-
     [LoggerMessage(2002, LogLevel.Information, "{Node}: link to {Peer} at {EndPoint} is open")]
     public static partial void LinkOpened(ILogger logger, string node, string peer, string endPoint);
 

@@ -85,9 +85,6 @@ internal sealed class PeerConnection
 
     public EndPoint? RemoteEndPoint => _transport.Remote;
 
-    /// <inheritdoc cref="ITransportConnection.IsPrivate"/>
-    public bool IsPrivate => _transport.IsPrivate;
-
     public LinkDirection Direction => _direction;
 
     /// <summary>Whether this is a client node's link, over which both sides send requests.</summary>

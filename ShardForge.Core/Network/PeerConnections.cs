@@ -99,12 +99,6 @@ internal sealed class PeerConnections
         }
     }
 
-    public void ClosePlain(CloseCause cause)
-    {
-        foreach (PeerConnection connection in Snapshot().Where(static connection => !connection.IsPrivate))
-            connection.Close(cause);
-    }
-
     /// <summary>Closes all connections, including any that are started later.</summary>
     public void CloseAll(CloseCause cause)
     {

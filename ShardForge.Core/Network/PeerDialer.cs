@@ -22,7 +22,7 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         EndPoint endPoint, string expectedNodeId, HandshakePurpose purpose, CancellationToken cancellationToken)
     {
         LinkProtection best = options.Security is not null ? LinkProtection.Certificates
-            : options.SecretTls is not null ? LinkProtection.Secret : LinkProtection.None;
+            : options.HasSecretTls ? LinkProtection.Secret : LinkProtection.None;
         return ConnectAsync(endPoint, expectedNodeId, purpose, new Offer(best, options.Secret is null ? null : 0), cancellationToken);
     }
 
@@ -41,8 +41,6 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
             connection = await SecureAsync(connection, LinkDirection.Outgoing, offer.Protection, limit.Token).ConfigureAwait(false);
             HandshakeOutcome outcome = await ShakeHandsAsync(connection, expectedNodeId, purpose, offer.Secret, limit.Token)
                 .ConfigureAwait(false);
-            if (!connection.IsPrivate)
-                options.SecretTls?.ExpectOldPeers();
             HandshakeHello remote = WildcardAddress.Replace(outcome.Remote, endPoint, isDialled: true);
             return new EstablishedConnection(connection, outcome with { Remote = remote });
         }
@@ -67,16 +65,11 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
     private Offer? NextOffer(Offer offer, Exception error)
     {
         if (error is PeerWithoutTlsException)
-        {
-            return offer.Protection == LinkProtection.Certificates ? offer with { Protection = LinkProtection.Secret }
-                : options.SecretTls!.DialsPlain ? offer with { Protection = LinkProtection.None } : null;
-        }
-
+            return offer.Protection == LinkProtection.Certificates ? offer with { Protection = LinkProtection.Secret } : null;
         if (error is not PeerRefusedException { Code: RefusalCode.NotTrusted } || offer.Secret is not { } tried)
             return null;
-        bool isBound = offer.Protection == LinkProtection.Secret;
-        return tried + 1 < options.Secret!.Count(isBound) ? offer with { Secret = tried + 1 }
-            : options.Secret.IsOptional && !isBound ? offer with { Secret = null } : null;
+        return tried + 1 < options.Secret!.Count ? offer with { Secret = tried + 1 }
+            : options.Secret.IsOptional && offer.Protection != LinkProtection.Secret ? offer with { Secret = null } : null;
     }
 
     private async ValueTask<HandshakeOutcome> ShakeHandsAsync(
@@ -151,17 +144,14 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
     /// <summary>Returns the protection that an accepted connection asks for, or refuses it.</summary>
     private async ValueTask<LinkProtection> ChooseProtectionAsync(ITransportConnection connection, CancellationToken cancellationToken)
     {
-        if (options.SecretTls is not { } tls)
+        if (!options.HasSecretTls)
             return options.Security is null ? LinkProtection.None : LinkProtection.Certificates;
         LinkProtection asked = await SecretTls.PeekAsync(connection.Input, cancellationToken).ConfigureAwait(false);
         string? refusal = asked switch
         {
             LinkProtection.Certificates when options.Security is null => "One of the two nodes has PeerTls, and the other has none.",
-            LinkProtection.None when connection.IsPrivate || tls.AcceptsPlain => null,
-
-            // A refusal could end the start of a node of 0.6, which this one may accept in a moment.
-            LinkProtection.None when tls.DialsPlain => throw new IOException("This node does not know yet whether it accepts plain links."),
-            LinkProtection.None => "This cluster accepts no plain link. Run version 0.7 or later, with the cluster's ClusterSecret.",
+            LinkProtection.None when !connection.IsPrivate =>
+                "This cluster accepts no plain link. Run version 0.7 or later, with the cluster's ClusterSecret.",
             _ => null,
         };
         return refusal is null ? asked : throw await RefuseAsync(connection, refusal, cancellationToken).ConfigureAwait(false);
@@ -173,7 +163,7 @@ internal sealed class PeerDialer(PeerNetworkOptions options, CancellationToken s
         {
             LinkProtection.Certificates => options.Security!.SecureAsync(
                 connection, direction, (open, reason) => RefuseAsync(open, reason, cancellationToken), cancellationToken),
-            LinkProtection.Secret => options.SecretTls!.SecureAsync(connection, direction, cancellationToken),
+            LinkProtection.Secret => SecretTls.SecureAsync(connection, direction, cancellationToken),
             _ => ValueTask.FromResult(connection),
         };
 

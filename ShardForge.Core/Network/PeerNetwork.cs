@@ -95,9 +95,6 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
         if (_listener is null)
             return;
         NetworkLog.Listening(Options.Logger, NodeId, EndPointText.Format(_listener.EndPoint));
-        if ((Options.SecretTls?.AcceptsPlain ?? Options.Security is null) && Options.Secret is null or { IsOptional: true }
-            && _listener.EndPoint is IPEndPoint address && !IPAddress.IsLoopback(address.Address))
-            NetworkLog.ListeningBeyondLoopback(Options.Logger, NodeId, EndPointText.Format(_listener.EndPoint));
         _accepting = AcceptAsync(_listener);
     }
 
@@ -288,13 +285,6 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
     /// <summary>Whether a client node is connected whose build does not support a feature level.</summary>
     public bool HasClientBelow(int featureLevel) => _connections.HasClientBelow(featureLevel);
 
-    /// <summary>Closes the plain links if the cluster's upgrade has ended, since a stranger may have got into them.</summary>
-    public void ReviewPlainLinks()
-    {
-        if (Options.SecretTls is { DialsPlain: false })
-            _connections.ClosePlain(new(RefusalCode.Closing, "The cluster accepts no plain link any more.", CloseKind.Lost));
-    }
-
     /// <summary>Returns the counters of the link to a peer, or null if its address is not set.</summary>
     public PeerLinkStatistics? GetStatistics(string nodeId)
     {
@@ -328,8 +318,6 @@ internal sealed partial class PeerNetwork : IAsyncDisposable
             : null;
         PeerConnection connection = new(opened.Transport, opened.Outcome, direction, Options, _handlers, counters, ownLink);
         _connections.Start(connection);
-        if (!connection.IsPrivate)
-            ReviewPlainLinks();
         ReviewTicks();
         return connection;
     }

@@ -24,8 +24,8 @@ internal sealed record PeerNetworkOptions
     /// <summary>TLS with certificates, which is required unless there is <see cref="SecretTls"/> too.</summary>
     public IConnectionSecurity? Security { get; init; }
 
-    /// <summary>TLS for the peers without certificates. It needs a <see cref="Secret"/>.</summary>
-    public SecretTls? SecretTls { get; init; }
+    /// <summary>Whether peers without certificates get <see cref="SecretTls"/>. That needs a <see cref="Secret"/>.</summary>
+    public bool HasSecretTls { get; init; }
 
     public ClusterSecret? Secret { get; init; }
 

@@ -13,37 +13,19 @@ namespace ShardForge.Network;
 /// <remarks>
 /// The acceptor shows a self-signed certificate that exists only in its process, and the dialler takes any. The secret's proofs then cover
 /// that certificate's hash (channel binding, RFC 5929). Somebody in the middle has another certificate, so a proof that he passes on fails.
-/// <para>Version 0.6 has only plain links, whose proofs can be passed on. So they end with the upgrade:</para>
-/// <code>
-/// the node's cluster       dials a plain link               accepts one
-/// is being upgraded        if the peer has no TLS           yes
-/// is not                   no                               no
-/// is not known yet         if the peer has no TLS           once a peer has accepted a plain link of this node
-/// </code>
-/// In the last row, a node that accepted at once would answer its own proof for somebody who sends that back to it. In a cluster that is
-/// not being upgraded nobody answers, so stripping TLS from an empty node or a client node opens no link. Thread-safe.
+/// The class is thread-safe.
 /// </remarks>
-/// <param name="isUpgrading">Whether the cluster may still have nodes of version 0.6, or null while the node knows no cluster.</param>
-internal sealed class SecretTls(Func<bool?> isUpgrading)
+internal static class SecretTls
 {
     /// <summary>The server name (SNI) that tells this kind of TLS from that with certificates.</summary>
     private const string TargetName = "shardforge-secret", Subject = $"CN={TargetName}";
 
     private static SslStreamCertificateContext? s_own;
 
-    private volatile bool _expectsOldPeers;
-
-    public bool DialsPlain => isUpgrading() != false;
-
-    public bool AcceptsPlain => isUpgrading() ?? _expectsOldPeers;
-
     private static SslStreamCertificateContext Own => LazyInitializer.EnsureInitialized(ref s_own, CreateCertificate);
 
     /// <summary>Makes the process's certificate and loads the system's TLS, so that the first handshake does not wait for that.</summary>
     public static void Prepare() => _ = Own;
-
-    /// <summary>Lets a node that knows no cluster yet accept plain links.</summary>
-    public void ExpectOldPeers() => _expectsOldPeers = true;
 
     /// <summary>Tells from a dialler's first bytes what it asks for, and leaves them unread.</summary>
     public static async ValueTask<LinkProtection> PeekAsync(PipeReader input, CancellationToken cancellationToken)
@@ -60,7 +42,7 @@ internal sealed class SecretTls(Func<bool?> isUpgrading)
     /// <summary>Wraps a connection and takes ownership of it. The peer is not authenticated until it has proved the secret.</summary>
     /// <exception cref="PeerWithoutTlsException">The dialled peer does not have this kind of TLS.</exception>
     /// <exception cref="IOException">The TLS handshake failed.</exception>
-    public async ValueTask<ITransportConnection> SecureAsync(
+    public static async ValueTask<ITransportConnection> SecureAsync(
         ITransportConnection connection, LinkDirection direction, CancellationToken cancellationToken)
     {
         ConnectionStream plain = new(connection);
@@ -76,10 +58,6 @@ internal sealed class SecretTls(Func<bool?> isUpgrading)
 
             await stream.AuthenticateAsClientAsync(ClientOptions(), cancellationToken).ConfigureAwait(false);
             X509Certificate shown = stream.RemoteCertificate ?? throw new AuthenticationException("No certificate was shown.");
-
-            // A node of 0.6 that has PeerTls and AllowPeersWithoutTls answers with its own certificate, but takes a plain link.
-            if (shown.Subject != Subject && DialsPlain)
-                throw new PeerWithoutTlsException(inner: null);
             return Bind(connection, stream, shown);
         }
         catch (Exception error)

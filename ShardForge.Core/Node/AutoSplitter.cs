@@ -204,8 +204,6 @@ internal sealed class AutoSplitter(NodeCore core, OpenReplicas replicas)
     /// <summary>Chooses a cut that leaves small databases whole (R280), or returns null while they are moved out of its way.</summary>
     private async Task<Slot?> ChooseCutAsync(SlotRange shard, SplitSurvey survey, long bytes, long bytesMax)
     {
-        if (core.Metadata.State.FeatureLevel < FeatureLevels.NarrowHomes)
-            return survey.Middle;
         CatalogImage catalog;
         try
         {

@@ -38,8 +38,6 @@ internal sealed class HomeNarrowing(NodeCore core, SqlEngine sql)
     /// <returns>True if the cut should wait, because a database has moved or will be tried again.</returns>
     public async Task<bool> MakeWayAsync(IReadOnlyCollection<SlotRange> homes, long bytesMax, bool isForSize)
     {
-        if (core.Metadata.State.FeatureLevel < FeatureLevels.NarrowHomes)
-            return false;
         if (_failures > 0 && Stopwatch.GetElapsedTime(_failedAt) < s_retryPause)
             return true;
         (bool hasMoved, bool hasFailed) = (false, false);

@@ -212,9 +212,12 @@ internal sealed class NodeCore
             HeartbeatInterval = defaults.HeartbeatInterval * (IsClient && _environment.SilenceAlarm is null ? 2 : 1),
             Security = Config.PeerTls is { } tls
                 ? new TlsConnectionSecurity(tls, Config.TimeProvider) { IsOptional = Config.AllowPeersWithoutTls } : null,
-            SecretTls = CreateSecretTls(),
+            HasSecretTls = PrepareSecretTls(),
             Secret = Config.ClusterSecret is { } secret
-                ? new ClusterSecret([secret, .. Config.AdditionalClusterSecrets], Config.AllowPeersWithoutSecret) : null,
+                ? new ClusterSecret(
+                    [secret, .. Config.AdditionalClusterSecrets.Where(static each => SecretStrength.FindWeakness(each) is null)],
+                    Config.AllowPeersWithoutSecret)
+                : null,
             TimeProvider = _environment.Timers,
             Seed = Random.NextSeed(),
             Logger = Loggers.CreateLogger("ShardForge.Network"),
@@ -306,7 +309,6 @@ internal sealed class NodeCore
             Logger = Loggers.CreateLogger("ShardForge.Metadata"),
             Tasks = Tasks,
         }, cancellationToken).ConfigureAwait(false);
-        Metadata.StateChanged += _ => Network.ReviewPlainLinks();
         Metadata.StateChanged += Live.Apply;
         if (Metadata.Current is { } known)
             Live.Apply(known);
@@ -330,21 +332,12 @@ internal sealed class NodeCore
         return state;
     }
 
-    private SecretTls? CreateSecretTls()
+    private bool PrepareSecretTls()
     {
-        if (Config.ClusterSecret is null || !(Config.PeerTls is null ? _environment.EncryptsLinks : Config.AllowPeersWithoutTls))
-            return null;
-        if (Config.ListenEndPoint is not null)
+        bool isUsed = Config.ClusterSecret is not null && (Config.PeerTls is null ? _environment.EncryptsLinks : Config.AllowPeersWithoutTls);
+        if (isUsed && Config.ListenEndPoint is not null)
             SecretTls.Prepare();
-
-        // Peers are dialled before the metadata service has started. A formed directory whose state cannot be read stays strict.
-        int? stored = Location.IsFormed ? StoredNode.Read(Config, _environment)?.State?.FeatureLevel ?? FeatureLevels.Supported : null;
-        SecretTls tls = new(() => (Metadata?.LastKnown?.FeatureLevel ?? stored) is { } level ? level < FeatureLevels.EncryptedLinks : null);
-
-        // A sole founder dials nobody, and has to hear from its former peers before it forms a second cluster.
-        if (Founder.Waits)
-            tls.ExpectOldPeers();
-        return tls;
+        return isUsed;
     }
 
     private ColdTier? CreateColdTier() => ColdStore is null ? null : new(

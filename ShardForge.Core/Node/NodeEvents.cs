@@ -125,7 +125,7 @@ internal static partial class NodeEvents
     public static partial void LogUpgradeUnfinished(this ILogger logger, string node, int level, int supported);
 
     [LoggerMessage(EventId = 1113, Level = LogLevel.Information,
-        Message = "Node {Node}: the cluster's feature level has risen from {Before} to {Level}. Versions before 0.6 can no longer open it")]
+        Message = "Node {Node}: the cluster's feature level has risen from {Before} to {Level}. Versions before 0.7 can no longer open it")]
     public static partial void LogLevelRaised(this ILogger logger, string node, int before, int level);
 
     [LoggerMessage(EventId = 1150, Level = LogLevel.Warning,

@@ -492,7 +492,7 @@ internal sealed class NodeRuntime
             _core.Loggers.CreateLogger("ShardForge.Transactions"))
         {
             Lease = Sql.Catalogs.Version.Lease,
-            PassesDeletes = () => Monitor.IsAnyDiskFull && _core.Metadata.State.FeatureLevel >= FeatureLevels.FullDiskHistory,
+            PassesDeletes = () => Monitor.IsAnyDiskFull,
             MaySleep = () => _core.Metadata is { State: { HasSeveralNodes: false } state, ClientNodes.Nodes.Count: 0 }
                 && !state.Holds.Any(static hold => hold.Kind == HoldKind.History) && _snapshots.Oldest() is null && !Monitor.IsAnyDiskFull
                 && PurgeOrder.Of(state) is not { IsRunning: true },
@@ -502,7 +502,6 @@ internal sealed class NodeRuntime
             Transactions.LockLease!.BeginAsync(),
             NativeHeap.TrimAsync(_core.Tasks, _core.Stopping),
             Sql.SweepLeasesAsync(),
-            Sql.Homes.NoteUpgradeAsync(Client, _core.Stopping),
             Sql.RunUpkeepAsync(_core.Loggers.CreateLogger("ShardForge.Sql")),
             Monitor.RunAsync(),
             _core.Check.RunAsync(),

@@ -84,9 +84,8 @@ internal sealed class SettingRequests(NodeCore core, Func<CancellationToken, Tas
         if (setting != ClusterSetting.BackupStore || core.Config.BackupStores.ContainsKey(value))
             return PlacementForecast.WhyRefused(state, setting, value);
 
-        // A node of 0.6 does not report its stores, so it may have this one.
         Dictionary<string, NodeReport> reports = await collectReports(cancellationToken).ConfigureAwait(false);
-        string[] stores = [.. core.Config.BackupStores.Keys.Union(reports.Values.SelectMany(report => report.BackupStores ?? [value]))];
+        string[] stores = [.. core.Config.BackupStores.Keys.Union(reports.Values.SelectMany(static report => report.BackupStores ?? []))];
         return stores.Contains(value) ? null : $"No node that answers has a backup store named '{value}'. "
             + (stores is [] ? "Add it to the nodes' BackupStores first." : $"The nodes' BackupStores have {string.Join(", ", stores)}.");
     }

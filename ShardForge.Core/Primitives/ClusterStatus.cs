@@ -60,7 +60,7 @@ public sealed record ClusterStatus
 
     /// <summary>
     /// The application's leader services, ordered by name, with the copy that leads each. What other nodes run is known within about two
-    /// seconds, unless they run a version before 0.5.
+    /// seconds.
     /// </summary>
     public IReadOnlyList<LeaderServiceStatus> LeaderServices
     {

@@ -30,7 +30,7 @@ public sealed class TransactionConflictException : ShardForgeException
     public TransactionConflictException(string message, Exception? innerException = null)
         : base(message, isTransient: true, innerException) { }
 
-    /// <summary>The key of the conflict, or the start of its range. Null if it is not known, as from a node before version 0.5.</summary>
+    /// <summary>The key of the conflict, or the start of its range. Null if it is not known.</summary>
     internal byte[]? Key { get => field ?? (InnerException as TransactionConflictException)?.Key; init; }
 }
 

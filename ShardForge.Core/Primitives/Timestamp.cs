@@ -28,7 +28,9 @@ public readonly record struct Timestamp(ulong Value) : IComparable<Timestamp>
     internal Timestamp Previous => new(Value - 1);
 
     /// <summary>The first multiple of <see cref="Spacing"/> at or after this timestamp.</summary>
-    internal Timestamp Spaced => new((Value + Spacing - 1) / Spacing * Spacing);
+    internal Timestamp Spaced => RoundUp(Spacing);
+
+    internal Timestamp RoundUp(int spacing) => new((Value + (ulong)spacing - 1) / (ulong)spacing * (ulong)spacing);
 
     internal long Milliseconds => (long)(Value >> CounterBits);
 

@@ -18,9 +18,6 @@ internal interface IReplicaDisk
     /// <summary>Whether the node log has so much to write that a large entry should wait.</summary>
     bool IsLogBehind { get; }
 
-    /// <summary>Whether all nodes can handle a history limit above writes that are not published yet (R89).</summary>
-    bool MayPassUnpublished { get; }
-
     /// <summary>Whether so many bytes fit on the replica's disk without causing writes to be refused.</summary>
     bool HasRoomFor(long bytes);
 

@@ -16,9 +16,6 @@ internal interface ITimestampSource
     /// </summary>
     Timestamp NextAtOnce() => default;
 
-    /// <summary>Whether every node that may lead the oracle begins its answers at multiples of <see cref="Timestamp.Spacing"/>.</summary>
-    bool AreSpaced => false;
-
     /// <summary>The newest list of lock leases that has come with a timestamp (R101).</summary>
     LockLeases Leases => LockLeases.None;
 

@@ -154,6 +154,9 @@ internal sealed record ShardReplicaOptions
     /// <summary>Called, on any thread, when a read has shown the replica's files to be corrupt. The replica goes on.</summary>
     public Action<Exception>? Damaged { get; init; }
 
+    /// <summary>Commit timestamps are multiples of this, as the oracle's answers are (R174). A scripted history uses 1.</summary>
+    public int TimestampSpacing { get; init; } = Timestamp.Spacing;
+
     /// <summary>Creates the child's replica when this shard is split. If null, the shard cannot be split.</summary>
     public IChildHost? Children { get; init; }
 

@@ -73,7 +73,7 @@ internal static class Level5Features
             answers.Add(await connection.RunAsync(question));
         Assert.That(answers, Has.None.Empty);
         await using AdminConnection admin = await cluster.AdministerAsync(node);
-        IReadOnlyList<TableOverview> tables = await admin.GetTablesInDatabaseAsync(Database);
+        IReadOnlyList<TableOverview> tables = await admin.GetTablesAsync(Database);
         Assert.That(tables.Where(static table => table.Home is not null).Select(static table => table.Name),
             Is.EqualTo((string[])["file"]));
         answers.AddRange(tables.Select(static table => $"{table.Name}: {table.Home}"));

@@ -32,7 +32,7 @@ public sealed class DataPageTests
     {
         await ConsoleHost.RunAsync(_node, "create database shop");
         await _client.PostAsync("sql/write", """{ "database": "shop", "text": "create table items (id int primary key)" }""");
-        await using Admin.IAdminSqlSession session = await _node.Admin.OpenSqlInDatabaseAsync("shop");
+        await using Admin.IAdminSqlSession session = await _node.Admin.OpenSqlAsync("shop");
         await session.RunAsync("set log_min_duration_statement = 0; select count(*) from items").CountAsync();
 
         Assert.That((int)(await _client.ReadAsync("tables"))["tables"]!, Is.Zero);

@@ -8,7 +8,8 @@ namespace ShardForge.Tests.Metadata;
 internal static class States
 {
     /// <summary>Returns the state of a newly formed cluster, by default with three nodes and four shards.</summary>
-    public static ClusterState Formation(int nodeCount = 3, int shardCount = 4, int replicationFactor = 2)
+    /// <remarks>Unless it is new, the catalog's shard has no more replicas than the others, as before feature level 8.</remarks>
+    public static ClusterState Formation(int nodeCount = 3, int shardCount = 4, int replicationFactor = 2, bool isNew = false)
     {
         NodeInfo[] nodes = [.. Enumerable.Range(1, nodeCount).Select(static number => new NodeInfo
         {
@@ -18,7 +19,8 @@ internal static class States
             OpenCounter = 1,
             SupportedFeatureLevel = 1,
         })];
-        PlacementPlan plan = Placement.Place([.. nodes.Select(static node => node.NodeId)], shardCount, replicationFactor);
+        PlacementPlan plan = Placement.Place([.. nodes.Select(static node => node.NodeId)], shardCount,
+            slots => isNew ? Placement.FactorOf(slots, replicationFactor, nodeCount) : replicationFactor);
         return new()
         {
             ClusterId = new Guid("00112233-4455-6677-8899-aabbccddeeff"),

@@ -48,6 +48,7 @@ internal sealed class ScriptedShard : IAsyncDisposable
                 NodeId = $"n{number}",
                 StorageEngine = StorageEngines.InMemory(),
                 Timestamps = opened.Oracle.CreateSource(),
+                TimestampSpacing = 1,
                 TimeProvider = opened.Time,
                 RunContinuationsInline = true,
                 LockWait = TimeSpan.Zero,

@@ -87,7 +87,7 @@ internal static class KnownBugs
 
     /// <summary>A writer takes the epoch key of any shard for a copy of its fence, as 0.6.0 did.</summary>
     [Hook(typeof(TableEpoch), nameof(TableEpoch.FenceOf))]
-    public static ShardFence FenceInAnyShard(List<TableStorage> tables, bool usesInnerParts) => slots =>
+    public static ShardFence FenceInAnyShard(List<TableStorage> tables) => slots =>
         [.. tables.Select(table => (ReadOnlyMemory<byte>)table.EpochKeyOf(TableEpoch.PartsIn(slots).FirstOrDefault()))];
 
     /// <summary>A writer validates only the copy in the shard of its first key. With the hook above, that may be any.</summary>

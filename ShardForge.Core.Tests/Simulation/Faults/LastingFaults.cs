@@ -62,7 +62,7 @@ internal static class LastingFaults
         List<Machine> members = nemesis.World.Members;
         await nemesis.AimAsync();
         if (!nemesis.World.Plan.Workloads.Contains("homes")
-            || await ReadStateAsync(members[0]) is not { FeatureLevel: >= FeatureLevels.HomeEpochs } state
+            || await ReadStateAsync(members[0]) is not { } state
             || state.Groups.Any(static each => each.Group.Change is not null))
         {
             return null;

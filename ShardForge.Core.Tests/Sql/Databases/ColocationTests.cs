@@ -2,9 +2,12 @@ using System.Collections.Concurrent;
 using Npgsql;
 using ShardForge.Admin;
 using ShardForge.Sql;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows;
 using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Session;
+using ShardForge.Sql.Session.Databases;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Testing;
 using ShardForge.Tests.Cli;
@@ -57,20 +60,16 @@ public sealed class ColocationTests
     }
 
     [Test]
-    public async Task R47_An_epoch_fences_a_writer_that_also_writes_outside_the_home_whenever_the_level_rises(
-        [Values("select", "notify c", "insert into wide select generate_series(1, 20)")] string beside, [Values(0, 1, 2)] int risesAt)
+    public async Task R47_An_epoch_fences_a_writer_that_also_writes_outside_the_home(
+        [Values("select", "notify c", "insert into wide select generate_series(1, 20)")] string beside)
     {
         await using ShardForgeCluster node = await OpenAsync();
-        int level = ShardForge.Metadata.FeatureLevels.HomeEpochs - (risesAt == 0 ? 0 : 1);
-        node.Node.Transactions.Features = new(() => level, () => level, static (_, _) => new(false));
         await node.RunAsync("create database shop");
         await node.RunInAsync("shop", "create table wide (id int primary key) with (colocation = false); create table t (n int)");
         await using ShardForgeConnection writer = await node.Sql.ForDatabase("shop").OpenConnectionAsync();
         await writer.RunAsync($"begin; {beside}; insert into t values (1)");
         await writer.LoseLocksAsync();
-        level += risesAt == 1 ? 1 : 0;
         await node.RunInAsync("shop", "create index on t (n)");
-        level += risesAt == 2 ? 1 : 0;
         Assert.That(await writer.RunAsync("commit").StateAsync(), Is.EqualTo("40001"));
     }
 
@@ -85,7 +84,7 @@ public sealed class ColocationTests
         await using ShardForgeConnection writer = await node.Sql.ForDatabase("shop").OpenConnectionAsync();
         await writer.RunAsync($"begin; insert into t values ({id}, 1)");
         ShardForge.Transactions.Commits.ShardFence fence =
-            TableEpoch.FenceOf([writer.Session.Transaction.Store!.Tables!.Fences[0].Storage], usesInnerParts: true);
+            TableEpoch.FenceOf([writer.Session.Transaction.Store!.Tables!.Fences[0].Storage]);
         foreach (int shard in (await node.HomeAsync("shop")).Shards)
         {
             SlotRange slots = node.Node.ClusterState.FindShard(new ShardId(shard))!.Slots;
@@ -107,17 +106,17 @@ public sealed class ColocationTests
             DataDirectory = data,
             ShardCount = 2,
             MaxShardBytes = 1024 * 1024,
-            InitialFeatureLevel = ShardForge.Metadata.FeatureLevels.NarrowHomes - (isOfOlderVersion ? 1 : 0),
         });
         string[] small = ["a", "b", "c"];
         foreach (string name in small.Prepend("large"))
         {
             await node.RunAsync($"create database {name}");
+            if (isOfOlderVersion)
+                await GiveWholeShardAsync(node, name, new Slot(ushort.MaxValue));
             await node.RunInAsync(name, "create table t (id serial primary key, v uuid unique); insert into t (v) values (null)");
         }
 
         Assert.That((await node.HomeAsync("a")).Home == (await node.HomeAsync("large")).Home, Is.EqualTo(isOfOlderVersion));
-        await node.Admin.FinishUpgradeAsync();
         await node.RunInAsync("a", """
             create function refuse() returns event_trigger language plpgsql as $$ begin raise exception 'frozen'; end $$;
             create event trigger frozen on ddl_command_start execute function refuse()
@@ -128,7 +127,7 @@ public sealed class ColocationTests
         {
             DatabaseOverview home = await node.HomeAsync(name);
             Assert.That(home.Shards, Has.Count.EqualTo(1), name);
-            Assert.That((await node.Admin.GetTablesInDatabaseAsync(name)).Single().Home, Is.EqualTo(home.Home), name);
+            Assert.That((await node.Admin.GetTablesAsync(name)).Single().Home, Is.EqualTo(home.Home), name);
             Assert.That(await node.RunInAsync(name, "insert into t (v) values (null); select count(*), max(id) from t"), Is.EqualTo("2|2"));
         }
 
@@ -145,10 +144,9 @@ public sealed class ColocationTests
             Nodes = 4,
             MaxShardBytes = 1L << 30,
             ElectionTimeout = TimeSpan.FromSeconds(1),
-            Configure = static (_, config) => config with { InitialFeatureLevel = ShardForge.Metadata.FeatureLevels.NarrowHomes - 1 },
         });
         await cluster[0].RunAsync(Shop);
-        await cluster[0].Admin.FinishUpgradeAsync();
+        await GiveWholeShardAsync(cluster[0], name: null, SystemTables.Slot);
         await TestData.UntilAsync(() => cluster[0].Node.ClusterState.ShardOf(SystemTables.Slot).Slots.Count == 256,
             TimeSpan.FromMinutes(2), "the catalog's own shard");
         DatabaseOverview home = await cluster[0].HomeAsync();
@@ -263,7 +261,7 @@ public sealed class ColocationTests
         foreach (string name in (string[])["shop", "twin", "wide", "narrow"])
         {
             SlotSpan? home = name == "shop" ? null : (await node.HomeAsync(name)).Home;
-            Assert.That((await node.Admin.GetTablesInDatabaseAsync(name)).Select(static table => table.Home), Is.All.EqualTo(home), name);
+            Assert.That((await node.Admin.GetTablesAsync(name)).Select(static table => table.Home), Is.All.EqualTo(home), name);
             Assert.That(await node.RunInAsync(name, """
                 insert into customer (mail) values ('new') returning id; select twice from customer where mail = 'm9';
                 select count(*) from customer where tags @> '{2}'; select count(*) from orders where note = 'n4'; table totals
@@ -478,6 +476,16 @@ public sealed class ColocationTests
             },
             "the split");
         Assert.That(await ToolRun.ReadAsync("databases", "--data", data), Does.Match(@"^\S+\tcolocated\t11776-12799\t\d+( \d+)+\tn1\tn1"));
+    }
+
+    /// <summary>Gives a database the home that version 0.6 has stored for it: all slots of a shard.</summary>
+    private static async Task GiveWholeShardAsync(ShardForgeCluster node, string? name, Slot inShard)
+    {
+        SqlEngine sql = node.Node.Sql;
+        CatalogImage catalog = await sql.Catalogs.ReadLatestAsync(node.Node.Client, CancellationToken.None);
+        DatabaseEntry database = catalog.Databases.All.Single(each => name is null ? each.Id.IsDefault : each.Name == name);
+        await DatabaseMove.NarrowAsync(sql.For(database), name ?? sql.ClusterName, Homes.Of(catalog, database)!.Value,
+            node.Node.ClusterState.ShardOf(inShard).Slots, CancellationToken.None);
     }
 
     private static Task<ShardForgeCluster> OpenAsync(int shards = 4) =>

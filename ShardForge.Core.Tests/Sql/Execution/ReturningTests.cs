@@ -50,29 +50,6 @@ public sealed class ReturningTests
         Assert.That(await node.RunAsync("update t set n = 2 returning n"), Is.EqualTo("102"));
     }
 
-    [TestCase("f() returns int language sql as 'update t set n = 2 returning old.n'", "0A000")]
-    [TestCase("f(old int) returns int language sql as 'update t set n = 2 returning old.n'", "0A000")]
-    [TestCase("f(out j json) language plpgsql as 'begin delete from t returning to_json(old) into j; end'", "0A000")]
-    [TestCase("f() returns int language sql as 'update t set n = 2 returning with (new as x) x.n'", "0A000")]
-    [TestCase("f() returns int language sql as 'merge into t using (select) s on true when matched then delete returning 1'", "0A000")]
-    [TestCase("f() returns void language sql as 'merge into t using (select) s on true when not matched by source then delete'", "0A000")]
-    [TestCase("f() returns void begin atomic merge into t using (select) s on true when not matched by target then do nothing; end",
-        "0A000")]
-    [TestCase("f() returns void language sql as 'merge into t using (select) s on true when matched then delete'", "done")]
-    [TestCase("f() returns int language sql as 'update t set n = 2 from t old returning old.n'", "done")]
-    [TestCase("f(old t) returns int language sql as 'update t set n = 2 returning old.n'", "done")]
-    [TestCase("f() returns trigger language plpgsql as 'begin delete from t returning new.n into new.n; return new; end'", "done")]
-    public async Task A_routine_is_stored_beside_version_0_6_only_if_that_can_run_it(string routine, string state)
-    {
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
-        await node.RunAsync(Table);
-        int level = ShardForge.Metadata.FeatureLevels.ReturnedVersions - 1;
-        node.Node.Transactions.Features = new(() => level, () => level, static (_, _) => new(false));
-        Assert.That(await node.RunAsync($"create function {routine}").StateAsync(), Is.EqualTo(state));
-        level++;
-        await node.RunAsync($"create or replace function {routine}");
-    }
-
     [TestCase("update t set n = 2 returning old.n")]
     [TestCase("merge into t using (select) s on true when matched then delete returning n")]
     public async Task A_stored_body_refuses_what_a_rename_could_not_follow(string body)

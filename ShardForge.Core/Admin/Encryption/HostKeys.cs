@@ -15,9 +15,6 @@ internal sealed partial class HostKeys(EncryptionOptions options, ILogger? logge
 
     private readonly IKeyWrapper[] _wrappers = options.CreateWrappers();
 
-    /// <summary>The name of the present key.</summary>
-    public string Name => _wrappers[0].KeyName;
-
     /// <summary>Wraps a data key with the present key, and proves that it can be unwrapped again before any file depends on that.</summary>
     /// <exception cref="ConfigurationException">The key does not unwrap what it has wrapped.</exception>
     /// <exception cref="IOException">The key service is down, and the caller does not wait.</exception>

@@ -30,9 +30,6 @@ internal sealed class NodeKeys
 
     public SealedFileSystem Files { get; }
 
-    /// <summary>The name of the host's present key.</summary>
-    public string HostKeyName => _host.Name;
-
     /// <summary>Unwraps the keys of a directory, or returns null if it is not encrypted. Changes nothing, and takes no lock.</summary>
     /// <exception cref="ConfigurationException">The host's key is wrong or missing, or the file <c>keys</c> is lost.</exception>
     public static async Task<NodeKeys?> UnlockAsync(

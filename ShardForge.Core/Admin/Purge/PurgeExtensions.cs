@@ -13,7 +13,7 @@ public static class PurgeExtensions
     /// <param name="progress">Receives the status several times a second, or null.</param>
     /// <param name="bytesPerSecond">The rate at which each node rewrites SSTables, or null for 64 MiB.</param>
     /// <param name="cancellationToken">Ends the wait. The purge goes on.</param>
-    /// <exception cref="InvalidOperationException">A node runs an older version, or somebody has cancelled the purge.</exception>
+    /// <exception cref="InvalidOperationException">Somebody has cancelled the purge.</exception>
     public static async Task<PurgeStatus> PurgeAsync(
         this IClusterAdmin admin, IProgress<PurgeStatus>? progress = null, long? bytesPerSecond = null,
         CancellationToken cancellationToken = default)

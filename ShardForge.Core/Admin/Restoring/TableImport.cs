@@ -357,8 +357,7 @@ internal sealed class TableImport(CatalogImage source, CatalogImage target, Tran
         {
             Guid epoch = store.NextRowId();
             _change.Replace(now, now with { Epoch = epoch });
-            SlotRange slots = TableEpoch.SlotsToWrite(now, store.Client.Context.Features);
-            foreach (int part in TableEpoch.PartsIn(slots).Concat(TableEpoch.InnerPartsOf(now)))
+            foreach (int part in TableEpoch.PartsIn(TableEpoch.SlotsOf(now)).Concat(TableEpoch.InnerPartsOf(now)))
                 store.Put(TableEpoch.KeyOf(now, part), epoch.ToByteArray());
         }
 

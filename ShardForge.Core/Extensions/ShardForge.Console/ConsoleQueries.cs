@@ -53,8 +53,7 @@ internal sealed class ConsoleQueries(
 
         string Text(string key) => context.Request.Query[key].ToString();
 
-        Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken token) =>
-            Text("database") is "" ? admin().GetTablesAsync(token) : admin().GetTablesInDatabaseAsync(Text("database"), token);
+        Task<IReadOnlyList<TableOverview>> GetTablesAsync(CancellationToken token) => admin().GetTablesAsync(Text("database"), token);
 
         bool IsAskedFor(TableOverview table) => table.Schema == Text("schema") && table.Name == Text("name");
 

@@ -9,8 +9,7 @@ internal sealed record TableDefinition(TableOverview Table, string Ddl)
     public static async Task<TableDefinition> ReadAsync(
         IClusterAdmin admin, string database, TableOverview table, CancellationToken cancellationToken)
     {
-        IAdminSqlSession session = await (database is "" ? admin.OpenSqlAsync(cancellationToken)
-            : admin.OpenSqlInDatabaseAsync(database, cancellationToken)).ConfigureAwait(false);
+        IAdminSqlSession session = await admin.OpenSqlAsync(database, cancellationToken).ConfigureAwait(false);
         await using ConfiguredAsyncDisposable closing = session.ConfigureAwait(false);
         List<List<string>> results = [];
         await foreach (SqlPart part in session.RunAsync(Query(table), cancellationToken).ConfigureAwait(false))

@@ -47,15 +47,13 @@ internal sealed class LeaderConsumerService(IServiceProvider provider, ConsumerR
         await FollowAsync(TablePosition.Read(_stored), entry, ended).ConfigureAwait(false);
     }
 
-    // The new place is read at any level, because another copy may have seen the level rise before this one.
+    // Before feature level 8, the note was in the slot of its name.
     private async Task<(byte[] Key, byte[]? Note)> FindNoteAsync(ClientTransaction transaction, CancellationToken cancellationToken)
     {
         byte[] central = SystemNotes.KeyOf(NoteName, Slot.OfCatalog), hashed = SystemNotes.KeyOf(NoteName);
         if (await transaction.GetAsync(central, cancellationToken).ConfigureAwait(false) is { } moved)
             return (central, moved);
         byte[]? note = await transaction.GetAsync(hashed, cancellationToken).ConfigureAwait(false);
-        if (!Node.Node.Client.Context.Features.IsAgreed(FeatureLevels.CentralPositions))
-            return (hashed, note);
         if (note is not null)
         {
             transaction.PutOwned(hashed, null);

@@ -242,8 +242,8 @@ internal sealed class FormationMachine
         nodes = [.. nodes.OrderBy(static node => node.NodeId, StringComparer.Ordinal)];
         bool isDurable = nodes.Any(static node => node.HasDisk);
         string[] hosts = [.. nodes.Where(node => !isDurable || !node.IsInMemory).Select(static node => node.NodeId)];
-        PlacementPlan plan =
-            Placement.Place(hosts, _settings.Cluster.ShardCount, Math.Min(_settings.Cluster.ReplicationFactor, hosts.Length), level);
+        int factor = Math.Min(_settings.Cluster.ReplicationFactor, hosts.Length);
+        PlacementPlan plan = Placement.Place(hosts, _settings.Cluster.ShardCount, slots => Placement.FactorOf(slots, factor, hosts.Length));
         Decide(
             new()
             {

@@ -85,7 +85,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
             return verdict;
         }
 
-        // A client node keeps away from a copy, but has no say in whether it serves. Version 0.5 would stop on hearing this code.
+        // A client node keeps away from a copy, but has no say in whether it serves.
         bool isConfirmed = _copies.GetValueOrDefault(remote.NodeId) is { IsConfirmed: true } known && known.Hello.Run == remote.Run;
         _copies[remote.NodeId] = new(remote, verdict.Text, isConfirmed);
         return IsClient ? verdict with { Code = RefusalCode.NotAllowed } : verdict;
@@ -151,7 +151,7 @@ internal sealed class MembershipPolicy(string nodeId, string clusterName, IReadO
         if (state is null || remote.Role == PeerRole.Client || state.FindNode(remote.NodeId) is { IsRemoved: false })
             Unsupported.Note(remote);
         return HandshakeVerdict.Refuse(RefusalCode.FeatureLevel,
-            $"node {nodeId} shares a cluster only with version 0.6 or later, and {remote.NodeId} is older");
+            $"node {nodeId} shares a cluster only with version 0.7 or later, and {remote.NodeId} is older");
     }
 
     private HandshakeVerdict CheckMember(ClusterState state, HandshakeHello remote) => state.FindNode(remote.NodeId) switch

@@ -10,7 +10,7 @@ internal sealed class UnsupportedNodes
 {
     /// <summary>The steps that an operator can take.</summary>
     public const string Remedy = "Either stop all nodes and then start them with this version, or put this node back to its earlier "
-        + "version and upgrade all nodes to 0.6 first, one release at a time.";
+        + "version and upgrade all nodes to 0.7 first, one release at a time.";
 
     // A node counts as running for this long after a handshake. That is longer than a survey may wait for a dead node.
     private static readonly TimeSpan s_life = TimeSpan.FromSeconds(5);
@@ -36,7 +36,7 @@ internal sealed class UnsupportedNodes
         string[] running = [.. _seen.Where(static each => each.Value.IsRecent).OrderBy(static each => each.Key, StringComparer.Ordinal)
             .Select(static each => $"{each.Key} runs {FeatureLevels.VersionOf(reported: null, each.Value.Level)}")];
         return running.Length == 0 ? null : $"Node {ownId} does not serve while {string.Join(" and ", running)}, because this version "
-            + "takes a rolling upgrade only from 0.6. It has changed no data.";
+            + "takes a rolling upgrade only from 0.7. It has changed no data.";
     }
 
     private sealed record Sighting(int Level, long First, long Last)

@@ -50,8 +50,6 @@ internal sealed class MetadataClient(MetadataOptions options, KnownClusterState 
 
     public TimeSpan Rest { get; private set; }
 
-    public bool AreSpaced => true;
-
     /// <summary>The node that leads the metadata group as far as this node knows, or null.</summary>
     public string? LeaderNode => Replica is { } replica ? replica.LeaderNode : Volatile.Read(ref _leaderHint);
 

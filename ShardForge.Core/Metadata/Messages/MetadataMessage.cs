@@ -184,7 +184,7 @@ internal sealed record TimestampsAnswer(Timestamp First) : MetadataMessage
     /// <summary>The lock leases, read after the timestamps were issued, or null if the request knows them (R101).</summary>
     public LockLeases? Leases { get; init; }
 
-    /// <summary>How long the node is to wait before its next request. It needs <see cref="FeatureLevels.PacedTimestamps"/>.</summary>
+    /// <summary>How long the node is to wait before its next request.</summary>
     public int PauseMilliseconds { get; init; }
 }
 

@@ -54,8 +54,7 @@ internal sealed class MetadataRequestHandler(
             return new TimestampsAnswer(timestamp)
             {
                 Leases = replica.Leases.Version > request.KnownLeases ? replica.Leases : null,
-                PauseMilliseconds = known.Current is { FeatureLevel: >= FeatureLevels.PacedTimestamps } state
-                    ? _pace.Book(Stopwatch.GetElapsedTime(0), state.MemberCount) : 0,
+                PauseMilliseconds = known.Current is { } state ? _pace.Book(Stopwatch.GetElapsedTime(0), state.MemberCount) : 0,
             };
         }
 

@@ -55,7 +55,7 @@ internal sealed class HomeLayout
             Array.ForEach(home.Shards, shard => _byShard.Add(shard.Shard, home));
 
         Hosts = FindHosts(state, Load);
-        FollowsLoad = Hosts.Count > FewNodes && state.FeatureLevel >= FeatureLevels.PlacementByLoad;
+        FollowsLoad = Hosts.Count > FewNodes;
         Units = [.. All.Where(static home => !home.IsReleased)
             .Concat(state.Shards.Where(shard => FollowsLoad && !_byShard.ContainsKey(shard.Shard))
                 .Select(shard => Describe(shard.Slots, [shard])))

@@ -105,10 +105,10 @@ internal sealed class LoadPlanner(HomeLayout layout, Func<string, ShardId, bool>
 
     /// <summary>Whether a shard is being split, or is in the middle of the addition and the removal that make a move.</summary>
     public bool IsMoving(ShardInfo shard) => shard.Split is not null || shard.Group.Change is not null
-        || shard.Group.Replicas.Count > Placement.FactorOf(shard.Slots, State.ReplicationFactor, _hostCount, State.FeatureLevel);
+        || shard.Group.Replicas.Count > Placement.FactorOf(shard.Slots, State.ReplicationFactor, _hostCount);
 
     /// <summary>Returns the commands that let the homes which have outgrown their nodes leave them for good.</summary>
-    public ReleaseShardCommand[] PlanReleases() => State.FeatureLevel < FeatureLevels.PlacementByLoad ? [] :
+    public ReleaseShardCommand[] PlanReleases() =>
     [
         .. layout.All.Where(home => home.Shards.Length > 1
                 ? FillsItsLeader(home) || (layout.FollowsLoad && LacksDisk(home))

@@ -31,20 +31,15 @@ internal static class Placement
     /// <param name="slots">The shard's slots.</param>
     /// <param name="factor">The cluster's replication factor. One below the default asks for no fault tolerance, and is kept.</param>
     /// <param name="hostCount">The number of nodes that may hold replicas of shards.</param>
-    /// <param name="featureLevel">The cluster's feature level.</param>
-    public static int FactorOf(SlotRange slots, int factor, int hostCount, int featureLevel) =>
-        slots.Contains(Slot.OfCatalog) && factor >= DefaultReplicationFactor && featureLevel >= FeatureLevels.CatalogReplicas
-            ? Math.Max(factor, MetadataReplicaCount(hostCount)) : factor;
+    public static int FactorOf(SlotRange slots, int factor, int hostCount) =>
+        slots.Contains(Slot.OfCatalog) && factor >= DefaultReplicationFactor ? Math.Max(factor, MetadataReplicaCount(hostCount)) : factor;
 
     /// <param name="nodeIds">The distinct node ids, in ordinal order.</param>
     /// <param name="shardCount">The number of shards, at least 1.</param>
-    /// <param name="replicationFactor">The replicas of each shard, from 1 to the number of nodes.</param>
-    /// <param name="featureLevel">The level at which the cluster begins.</param>
-    public static PlacementPlan Place(
-        IReadOnlyList<string> nodeIds, int shardCount, int replicationFactor, int featureLevel = FeatureLevels.First)
+    /// <param name="factorOf">Returns the number of replicas of a shard with these slots, from 1 to the number of nodes.</param>
+    public static PlacementPlan Place(IReadOnlyList<string> nodeIds, int shardCount, Func<SlotRange, int> factorOf)
     {
         Invariant.Require(shardCount is >= 1 and <= Slot.Count);
-        Invariant.Require(replicationFactor >= 1 && replicationFactor <= nodeIds.Count);
 
         ulong nextReplicaId = 1;
         RaftMember[] metadata = new RaftMember[MetadataReplicaCount(nodeIds.Count)];
@@ -56,7 +51,8 @@ internal static class Placement
         ShardInfo[] shards = new ShardInfo[shardCount];
         for (int i = 0; i < shardCount; i++)
         {
-            RaftMember[] replicas = new RaftMember[FactorOf(SlotRange.Part(i, shardCount), replicationFactor, nodeIds.Count, featureLevel)];
+            RaftMember[] replicas = new RaftMember[factorOf(SlotRange.Part(i, shardCount))];
+            Invariant.Require(replicas.Length >= 1 && replicas.Length <= nodeIds.Count);
             int leader = 0, leaderNode = -1;
             for (int j = 0; j < replicas.Length; j++, position = (position + 1) % nodeIds.Count)
             {

@@ -132,7 +132,7 @@ internal static class PlacementPlanner
     {
         if (shard != ShardId.Metadata)
         {
-            int factor = Placement.FactorOf(state.FindShard(shard)!.Slots, state.ReplicationFactor, loads.HostCount, state.FeatureLevel);
+            int factor = Placement.FactorOf(state.FindShard(shard)!.Slots, state.ReplicationFactor, loads.HostCount);
             return Math.Min(factor, loads.ActiveCount);
         }
 

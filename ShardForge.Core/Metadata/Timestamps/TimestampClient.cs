@@ -45,8 +45,6 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
 
     public LockLeases Leases => _sender.Leases;
 
-    public bool AreSpaced => _sender.AreSpaced;
-
     public Timestamp LeasesKnownUpTo => new(Volatile.Read(ref _lastAnswer) + LockLeases.Reach);
 
     public ValueTask<Timestamp> NextAsync(CancellationToken cancellationToken)
@@ -148,7 +146,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
 
             Timestamp? first = null;
             Exception? failure = null;
-            int step = AreSpaced ? Timestamp.Spacing : 1, count = ((batch.Count - 1) * step) + 1;
+            int count = ((batch.Count - 1) * Timestamp.Spacing) + 1;
             try
             {
                 first = await _sender.RequestAsync(count, OldestOpenSnapshot(), _stop.Token).ConfigureAwait(false);
@@ -176,7 +174,7 @@ internal sealed class TimestampClient(ITimestampSender sender, Func<Timestamp?> 
                 NoteAnswer(new(timestamp.Value + (ulong)count - 1));
                 bool isBusy = batch.Count > LoneWaitersMax;
                 for (int i = 0; i < batch.Count; i++)
-                    batch[i].Answered.TrySetResult(new(timestamp.Value + (ulong)(i * step)));
+                    batch[i].Answered.TrySetResult(new(timestamp.Value + (ulong)(i * Timestamp.Spacing)));
                 batch.Clear();
 
                 // Callers collect during a rest, or a yield to those in the thread pool. The next batch is taken afterwards (R02).
@@ -243,9 +241,6 @@ internal interface ITimestampSender
 {
     /// <summary>The lock leases, as the oracle had them after it issued the timestamps that this sender has returned, or later.</summary>
     LockLeases Leases => LockLeases.None;
-
-    /// <inheritdoc cref="ITimestampSource.AreSpaced"/>
-    bool AreSpaced => false;
 
     /// <summary>The pause before the next request, for which the last answer has asked; see <see cref="OraclePace"/>.</summary>
     TimeSpan Rest => default;

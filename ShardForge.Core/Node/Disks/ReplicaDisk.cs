@@ -18,8 +18,6 @@ internal sealed class ReplicaDisk(NodeCore core, Disk disk) : IReplicaDisk
 
     public bool IsLogBehind => core.Directory.Log.IsBehind;
 
-    public bool MayPassUnpublished => core.Metadata.LastKnown?.FeatureLevel >= FeatureLevels.FullDiskHistory;
-
     public bool HasRoomFor(long bytes) => core.Config.DataDirectory is null || core.Disks.HasRoomFor(disk, bytes);
 
     public void NoteApplied(int bytes) => disk.Reserve?.NoteApplied(bytes);

@@ -12,7 +12,7 @@ namespace ShardForge.Node.Membership;
 /// after its own restart (R38). Client nodes are told too, and notice by that when the whole cluster goes back to copies.
 /// </summary>
 /// <remarks><code>
-/// message | run 8 | log end 8 | the runs of peer-runs, only in the first one on a link |        version 0.5 ignores those
+/// message | run 8 | log end 8 | the runs of peer-runs, only in the first one on a link |
 /// </code></remarks>
 internal sealed class LogEndExchange(NodeCore core, MembershipPolicy policy) : IPeerRequestHandler
 {

@@ -7,7 +7,7 @@ namespace ShardForge.Node.Membership;
 /// <summary>Raises a cluster of an older release to <see cref="FeatureLevels.MinSupported"/> before this node serves (R195).</summary>
 /// <remarks>
 /// The metadata group raises the level only if every member is registered with it. So a member that is down is registered again, with the
-/// same directory and run, and the level that it will need in order to return. Version 0.6 can apply and replay that command, which a new
+/// same directory and run, and the level that it will need in order to return. Version 0.7 can apply and replay that command, which a new
 /// kind of command would not allow. If the member has returned meanwhile, its run is later, and the command does nothing.
 /// </remarks>
 internal sealed class OldClusterUpgrade(NodeCore core)
@@ -20,7 +20,7 @@ internal sealed class OldClusterUpgrade(NodeCore core)
 
     private bool IsBesideUnsupported => core.Unsupported.Describe(core.NodeId) is not null;
 
-    /// <summary>Returns when no member runs a version before 0.6, as far as this node can reach them.</summary>
+    /// <summary>Returns when no member runs a version before 0.7, as far as this node can reach them.</summary>
     public async Task WaitForUnsupportedNodesAsync(CancellationToken cancellationToken)
     {
         while (IsNeeded)

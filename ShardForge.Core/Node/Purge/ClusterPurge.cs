@@ -30,8 +30,6 @@ internal sealed class ClusterPurge(NodeCore core, StoreClient client, SqlEngine 
     {
         ArgumentOutOfRangeException.ThrowIfNegativeOrZero(bytesPerSecond ?? 1, nameof(bytesPerSecond));
         Timestamp now = await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false);
-        if (!client.Context.Features.AreKnown(FeatureLevels.PurgedCopies))
-            throw new InvalidOperationException("A purge needs version 0.7 on every node. Upgrade them first. Nothing was changed.");
         PurgeOrder order = new(PurgePhase.Sweeping, now, now, now, bytesPerSecond ?? DefaultBytesPerSecond);
         await TryStoreAsync(order, ifRevision: null, cancellationToken).ConfigureAwait(false);
         return await TellAsync($"A purge has started at {Show(now.Time)}.").ConfigureAwait(false);

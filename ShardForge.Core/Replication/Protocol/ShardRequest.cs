@@ -649,7 +649,7 @@ internal sealed record ShardResponse
     /// </summary>
     public Mvcc.LockRecord? Lock { get; init; }
 
-    /// <summary>The key that <see cref="Lock"/> is on. From version 0.5, also that of a conflict, for its message.</summary>
+    /// <summary>The key that <see cref="Lock"/> is on, or that of a conflict, for its message.</summary>
     public byte[]? LockedKey { get; init; }
 }
 

@@ -57,7 +57,7 @@ internal sealed class HistoryLimitRaise(ReplicaCore core, ReplicaLocks locks, Pr
     {
         Timestamp now = Timestamps.LastKnown, settled = Timestamp.Earlier(now, locks.LowestMinimumCommit().Previous);
         held = held.Number == 0 ? default : held with { TombstoneLimit = Timestamp.Earlier(held.TombstoneLimit, settled) };
-        if (wanted <= settled || Options.Disk is not { MayPassUnpublished: true } || Core.Group!.HasRoom)
+        if (wanted <= settled || Options.Disk is null || Core.Group!.HasRoom)
             return (Timestamp.Earlier(wanted, settled), held);
         Timestamp limit = Timestamp.Earlier(wanted, Timestamp.Earlier(now, locks.LowestMinimumCommit(withCommitted: false).Previous));
         return (limit, held.Number == 0 && limit > settled ? new(0, settled) : held);

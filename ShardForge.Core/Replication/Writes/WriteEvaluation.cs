@@ -257,9 +257,8 @@ internal sealed class WriteEvaluation(
 
             // The commit timestamp may be the oracle's next one at most, so that a timestamp taken after the acknowledgement sees the
             // write. A validation is a read at that timestamp, and a read may not exceed the oracle's last at all (R07, R16).
-            Timestamp last = Timestamps.LastKnown, next = last.Next;
-            if (Timestamps.AreSpaced)
-                (commit, next) = (commit.Spaced, next.Spaced);
+            Timestamp last = Timestamps.LastKnown, next = last.Next.RoundUp(Options.TimestampSpacing);
+            commit = commit.RoundUp(Options.TimestampSpacing);
             if (Rules.R06AsksAgain && commit > (validates ? last : next))
                 return FixOutcome.AskAgain;
             if (!MayFixUnderLease(request, commit))

@@ -1,4 +1,3 @@
-using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Rebalancing;
 using ShardForge.Routing;
@@ -18,10 +17,6 @@ internal sealed class Homes(TransactionContext context, bool colocates)
 {
     // A home cannot be split into more shards than it has slots, so a narrower shard gets no new database while others are wider.
     private const int RoomySlots = 256;
-
-    private static readonly TimeSpan s_upgradeLook = TimeSpan.FromSeconds(2);
-
-    private ulong _upgradedAt = ulong.MaxValue;
 
     /// <summary>Asked once by each node that opens. Only tests change it, to run their statements on spread tables.</summary>
     public static Func<bool> ColocatesByDefault { get; set; } = static () => true;
@@ -43,31 +38,6 @@ internal sealed class Homes(TransactionContext context, bool colocates)
         where home != SlotRange.All || (shardCount == 1 && database.Id.IsDefault && (database.Home is null || database.FormerHome == home))
         select (database, home);
 
-    /// <summary>Whether every epoch of a table after a timestamp has inner parts, as those of version 0.6 have not (R47).</summary>
-    public bool HasOnlyNewEpochsAfter(Timestamp moment) => moment.Value >= Volatile.Read(ref _upgradedAt);
-
-    /// <summary>Takes one timestamp as soon as the last process of version 0.6 has gone. It never throws.</summary>
-    public async Task NoteUpgradeAsync(StoreClient client, CancellationToken stop)
-    {
-        while (!stop.IsCancellationRequested)
-        {
-            try
-            {
-                if (context.Features.IsAgreed(FeatureLevels.NarrowHomes))
-                {
-                    Volatile.Write(ref _upgradedAt, (await client.TakeTimestampAsync(stop).ConfigureAwait(false)).Value);
-                    return;
-                }
-            }
-            catch (Exception error) when (RecurringTask.IsOutage(error))
-            {
-                // The oracle is asked again.
-            }
-
-            await Task.Delay(s_upgradeLook, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
-        }
-    }
-
     /// <summary>Returns the home of a table in a database. Without an option, that is the database's home.</summary>
     public SlotRange ForTable(CatalogImage catalog, bool? colocation = null) => colocation switch
     {
@@ -86,13 +56,11 @@ internal sealed class Homes(TransactionContext context, bool colocates)
         if (!(colocation ?? colocates))
             return SlotRange.All;
         ShardMap map = Map;
-        bool isNarrow = context.Features.IsAgreed(FeatureLevels.NarrowHomes);
-        SlotRange ofDefault = isNarrow && map.Shards.Count > 1 ? LargestPart(map, HomeCells.OfDefault)
-            : map.Shards.Prepend(map.Find(SystemTables.Slot)).First(shard => HasRoom(map, shard)).Slots;
+        SlotRange ofDefault = map.Shards.Count > 1 ? LargestPart(map, HomeCells.OfDefault) : map.Shards[0].Slots;
         if (database.IsBuiltIn)
             return ofDefault;
         SlotRange[] taken = Taken(catalog, ofDefault);
-        return Choose(map, database.Number, taken, isNarrow ? HomeCells.In : static _ => [])
+        return Choose(map, database.Number, taken, HomeCells.In)
             ?? Choose(map, database.Number, taken, slots => HasRoom(map, map.Find(new Slot(slots.First))) ? [slots] : [])!.Value;
     }
 

@@ -49,8 +49,7 @@ internal readonly struct CommitChecks(TransactionStore store)
             Transaction.KeepUnchanged(range);
         return new CommitConditions
         {
-            Fence = fences.Count == 0 ? null : TableEpoch.FenceOf(
-                fences.ConvertAll(static each => each.Storage), store.Session!.Engine.Homes.HasOnlyNewEpochsAfter(start)),
+            Fence = fences.Count == 0 ? null : TableEpoch.FenceOf(fences.ConvertAll(static each => each.Storage)),
             EarlierReads = earlier,
             MayUseReserve = onlyDrops || (store.VectorNotes is not null && PutsOnlyNotes()),
         };
@@ -123,12 +122,11 @@ internal readonly struct CommitChecks(TransactionStore store)
         if (store.Schema is TransactionDdl schema)
             await schema.PublishAsync(cancellationToken).ConfigureAwait(false);
         List<(Table Table, Timestamp Since)> exclusive = store.Tables!.FindExclusive();
-        ClusterFeatures features = store.Client.Context.Features;
         if (store.HasChangedCatalog || exclusive.Count > 0)
         {
             SlotRange[] validated =
             [
-                .. exclusive.SelectMany(each => new[] { each.Table.Home, SlotsOfEpoch(each.Table) }),
+                .. exclusive.SelectMany(each => new[] { each.Table.Home, TableEpoch.SlotsOf(each.Table) }),
                 .. store.UnchangedRanges.Select(static each => each.Range.Slots ?? SlotRange.All),
                 .. store.Tables.Fences.Select(static each => TableEpoch.SlotsOf(each.Storage.Table)),
             ];
@@ -145,7 +143,7 @@ internal readonly struct CommitChecks(TransactionStore store)
         {
             Guid? epoch = catalog.FindTable(table.Id) is { } kept && kept.StorageId == table.StorageId ? kept.Epoch : null;
             Timestamp moment = store.Tables.TakeFence(table) ?? store.CatalogAt;
-            foreach (int part in TableEpoch.PartsIn(SlotsOfEpoch(table)).Concat(TableEpoch.InnerPartsOf(table)))
+            foreach (int part in TableEpoch.PartsIn(TableEpoch.SlotsOf(table)).Concat(TableEpoch.InnerPartsOf(table)))
             {
                 byte[] key = TableEpoch.KeyOf(table, part);
                 Transaction.Rows.ValidateFrom(key, moment, evenUnwritten: false);
@@ -165,7 +163,5 @@ internal readonly struct CommitChecks(TransactionStore store)
 
         if (store.HasChangedCatalog)
             await store.Uncommitted!.PublishAsync(store.Session.Engine.Catalogs.Versions, cancellationToken).ConfigureAwait(false);
-
-        SlotRange SlotsOfEpoch(Table table) => TableEpoch.SlotsToWrite(table, features);
     }
 }

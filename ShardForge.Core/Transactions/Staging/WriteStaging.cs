@@ -184,12 +184,9 @@ internal sealed class WriteStaging(TransactionContext context, ClientTransaction
             Hold(_mayCommit ? context.Staging.DecideAsync(transaction.Id, _reach) : AbortAsync());
     }
 
-    // The first round decides, because the outcome key must not move when the feature level rises. The reach has whole shards, because
-    // both halves of a split inherit the record.
+    // The reach has whole shards, because both halves of a split inherit the record.
     private void ExtendReach(SlotRange slots)
     {
-        if (_reach is null && (_stagingCount > 1 || !context.Features.IsAgreed(FeatureLevels.StagedReach)))
-            return;
         ArraySegment<ShardRoute> shards = context.Router.Maps.Current!.FindAll(slots);
         SlotRange whole = shards[0].Slots.Union(shards[^1].Slots);
         _reach = _reach is { } earlier ? earlier with { Slots = earlier.Slots.Union(whole) }

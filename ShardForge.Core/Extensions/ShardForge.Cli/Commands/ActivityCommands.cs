@@ -79,7 +79,7 @@ internal static class ActivityCommands
         };
         return host.RunOnNode(command, async (session, admin, token) =>
         {
-            TableOverview[] tables = [.. (await DatabaseChoice.GetTablesAsync(admin, session.Get(database), token))
+            TableOverview[] tables = [.. (await admin.GetTablesAsync(session.Get(database), token))
                 .OrderByDescending(static each => each.Bytes + each.IndexBytes)];
             ClusterListing<TableOverview> listing = new()
             {

@@ -85,7 +85,7 @@ internal static partial class SqlCommand
             ? await InputText.OpenAsync("-", session.Console.Input, encoding, isScript: false, cancellationToken) : null;
         if (data is not null && ScriptSession.FindFault(statements[0]) is { } fault)
             throw new InvalidDataException(fault);
-        await using IAdminSqlSession sql = await DatabaseChoice.OpenAsync(admin, database, cancellationToken);
+        await using IAdminSqlSession sql = await admin.OpenSqlAsync(database, cancellationToken);
 
         // The JSON output is one document: the single statement's result, or a list of results.
         ResultWriter writer = new(session) { IsInList = session.Output.IsJson && statements.Count > 1 };

@@ -29,7 +29,7 @@ internal static class DemoShop
 
     private static async Task FillAsync(ShardForgeCluster node, CancellationToken cancellationToken)
     {
-        await using IAdminSqlSession session = await node.Admin.OpenSqlAsync(cancellationToken);
+        await using IAdminSqlSession session = await node.Admin.OpenSqlAsync(database: null, cancellationToken);
         await session.RunAsync($"""
             create table customers (id int primary key, name text not null, city text not null);
             create table products (id int primary key, name text not null unique, price numeric(8, 2) not null check (price > 0));
@@ -51,7 +51,7 @@ internal static class DemoShop
     /// <summary>Runs statements until it is cancelled.</summary>
     public static async Task RunAsync(ShardForgeCluster node, Random random, TimeProvider time, CancellationToken cancellationToken)
     {
-        await using IAdminSqlSession session = await node.Admin.OpenSqlAsync(cancellationToken);
+        await using IAdminSqlSession session = await node.Admin.OpenSqlAsync(database: null, cancellationToken);
         while (true)
         {
             await Task.Delay(s_pause, time, cancellationToken);

@@ -36,7 +36,7 @@ internal sealed partial class DumpStatements(IClusterAdmin admin, Encoding encod
             // A dump with --create goes into the default database of a cluster that is still empty.
             string name = Unquote(about.Groups["name"].Value);
             if (_database is null && isInDefault && statement.Head[0] is "CREATE" or "DROP"
-                && (await admin.GetTablesAsync(cancellationToken)).Count == 0
+                && (await admin.GetTablesAsync(database: null, cancellationToken)).Count == 0
                 && !await HasRowsAsync(sql, "select 1 from pg_catalog.pg_database where oid >= 16384", cancellationToken))
             {
                 _database = name;

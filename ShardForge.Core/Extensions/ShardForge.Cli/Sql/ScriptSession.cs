@@ -42,7 +42,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
     /// <returns>False if the statement was skipped, which has been reported to the user.</returns>
     public async Task<bool> RunStatementAsync(ScriptItem statement, ScriptReader reader, CancellationToken cancellationToken)
     {
-        _sql ??= await DatabaseChoice.OpenAsync(admin, Database, cancellationToken);
+        _sql ??= await admin.OpenSqlAsync(Database, cancellationToken);
         if (await _dump.FindReasonAsync(statement, reader.IsDump, Database is null, _sql, cancellationToken) is { } reason)
         {
             await TellOnceAsync(statement, reason);
@@ -69,7 +69,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
     /// <summary>Runs an internal statement, and prints only its notices.</summary>
     public async Task RunQuietlyAsync(string statement, CancellationToken cancellationToken)
     {
-        _sql ??= await DatabaseChoice.OpenAsync(admin, Database, cancellationToken);
+        _sql ??= await admin.OpenSqlAsync(Database, cancellationToken);
         await writer.WriteAsync(
             _sql.RunAsync(statement, cancellationToken).Select(static part => new SqlPart { Notices = part.Notices }), cancellationToken);
     }
@@ -93,7 +93,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
                 break;
             case "\\dt" or "\\d":
                 await TableListing.WriteAsync(
-                    session, await DatabaseChoice.GetTablesAsync(admin, Database, cancellationToken), words.ElementAtOrDefault(1));
+                    session, await admin.GetTablesAsync(Database, cancellationToken), words.ElementAtOrDefault(1));
                 break;
             case "\\echo":
                 string text = command.Text[words[0].Length..].Trim();
@@ -124,7 +124,7 @@ internal sealed partial class ScriptSession(Session session, IClusterAdmin admin
             return;
         if (_isSingle || writer.IsInTransaction)
             throw new InvalidDataException($"Line {command.Line}: \\connect cannot be done inside a transaction.");
-        IAdminSqlSession next = await DatabaseChoice.OpenAsync(admin, database, cancellationToken);
+        IAdminSqlSession next = await admin.OpenSqlAsync(database, cancellationToken);
         await DisposeAsync();
         (_sql, Database) = (next, database);
     }

@@ -48,7 +48,7 @@ internal sealed class SqlShell : IAsyncDisposable
 
     public async Task ReadNamesAsync(CancellationToken cancellationToken)
     {
-        IReadOnlyList<TableOverview> tables = await DatabaseChoice.GetTablesAsync(_admin, _script.Database, cancellationToken);
+        IReadOnlyList<TableOverview> tables = await _admin.GetTablesAsync(_script.Database, cancellationToken);
         Names = [.. tables.Select(static table => table.Name)
             .Concat(tables.SelectMany(static table => table.Columns.Select(static column => column.Name)))
             .Distinct(StringComparer.Ordinal)];

@@ -53,7 +53,7 @@ internal sealed class PartitionKeyBuilder(DdlContext context)
         foreach (KeyColumn column in strategy == PartitionStrategy.Hash ? layout.Columns : [])
             PartitionHash.For(column.Type);
         IndexBuilder builder = new(context);
-        return PartitionSteps.With(table, key, builder.WithCorrections(builder.WithSettings(table, key)));
+        return PartitionSteps.With(table, key, IndexBuilder.WithCorrections(builder.WithSettings(table, key)));
     }
 
     private IndexColumn ToKey(Table table, IndexItem item)

@@ -1,4 +1,3 @@
-using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Ddl.Definitions;
 using ShardForge.Sql.Ddl.Tables;
@@ -8,9 +7,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Syntax;
-using ShardForge.Sql.Syntax.Parsing;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Overloads;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Ddl.SchemaChanges;
@@ -25,7 +22,6 @@ internal static class DdlCompletion
         await new DefinitionUpdate(context).RunAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables)
             VirtualColumnRules.Require(table);
-        await RequireLevelOfTextsAsync(context).ConfigureAwait(false);
         await context.Locks.TakeForChangeAsync().ConfigureAwait(false);
         foreach (Table table in change.Tables.Where(table => table.StorageId >= context.Catalog.NextId).ToArray())
         {
@@ -56,43 +52,6 @@ internal static class DdlCompletion
         if (work.Session.Transaction.Status != TransactionStatus.Idle)
             work.Job.Filled = null;
     }
-
-    /// <summary>Raises the feature level for stored syntax and calls of built-in functions that an older node lacks.</summary>
-    private static async ValueTask RequireLevelOfTextsAsync(DdlContext context)
-    {
-        ClusterFeatures features = context.Store.Client.Context.Features;
-        if (features.IsAgreed(FeatureLevels.Supported))
-            return;
-
-        bool isNewer = context.Change.Routines.Exists(routine => NewerSyntax.HasRowVersions(routine, context.Catalog));
-        IEnumerable<string> bodies = context.Change.Routines
-            .SelectMany(static routine => routine.Parameters.Select(static each => each.Default).Append(routine.Body)).OfType<string>();
-
-        // A routine's body is stored as it was written, so there the name may mean a function of the user's.
-        foreach (string text in context.Change.Texts.Concat(bodies).Distinct(StringComparer.Ordinal))
-        {
-            List<Token> tokens = Lexer.Read(text, null, out _);
-            isNewer |= NewerSyntax.IsIn(tokens);
-            for (int at = 0; at < tokens.Count - 1; at++)
-            {
-                if (LevelOfCall(tokens, at) is > FeatureLevels.MinSupported and int level
-                    && (context.Catalog.Defined.OverloadsOf(tokens[at].Text) is null || context.Change.Texts.Contains(text)
-                        || tokens.ElementAtOrDefault(at - 1).Is(".")))
-                    await features.RequireAsync(level, context.Cancellation, $"Stored calls of {tokens[at].Text}").ConfigureAwait(false);
-            }
-        }
-
-        if (isNewer)
-        {
-            await features.RequireAsync(FeatureLevels.ReturnedVersions, context.Cancellation,
-                "Stored statements with RETURNING OLD or NEW, or with the MERGE of PostgreSQL 17,").ConfigureAwait(false);
-        }
-    }
-
-    /// <summary>Returns the level of the oldest built-in function that a token may call, or 0 if it calls none.</summary>
-    private static int LevelOfCall(List<Token> tokens, int at) => !TokenReader.IsName(tokens[at]) || !tokens[at + 1].Is("(")
-        || (at > 1 && tokens[at - 1].Is(".") && tokens[at - 2].Text is not (SystemRelation.PgCatalog or SystemRelation.InformationSchema))
-            ? 0 : FunctionCatalog.BuiltIn.GetFunctions(tokens[at].Text).Min(static each => (int?)each.Level) ?? 0;
 
     /// <summary>Returns the other tables whose writers check foreign keys in key ranges that this change drops.</summary>
     public static IEnumerable<long> FindDependents(DdlContext context, Table old, Table table)

@@ -92,11 +92,9 @@ internal sealed class IndexBuilder(DdlContext context)
     public static TableIndex WithDigests(TableIndex index) =>
         index.IsHash ? index with { Marks = index.Marks | IndexMarks.Digests } : index;
 
-    /// <summary>Gives an index the present results, if no older node can read it. Its entries have to be computed afterwards.</summary>
-    public TableIndex WithCorrections(TableIndex index) =>
-        index.IsComputed && !index.Marks.HasFlag(IndexMarks.Corrected)
-            && context.Store.Client.Context.Features.IsAgreed(FeatureLevels.CorrectedIndexes)
-        ? index with { Marks = index.Marks | IndexMarks.Corrected } : index;
+    /// <summary>Gives an index the present results. Its entries have to be computed afterwards.</summary>
+    public static TableIndex WithCorrections(TableIndex index) =>
+        index.IsComputed && !index.Marks.HasFlag(IndexMarks.Corrected) ? index with { Marks = index.Marks | IndexMarks.Corrected } : index;
 
     /// <summary>Records those of the session's settings that an index depends on. Its entries have to be computed afterwards.</summary>
     public TableIndex WithSettings(Table table, TableIndex index)

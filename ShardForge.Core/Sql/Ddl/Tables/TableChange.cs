@@ -76,11 +76,10 @@ internal sealed class TableChange(DdlContext context)
         RebuildAsync(table with { ForeignKeys = [.. table.ForeignKeys.Where(each => each.Id != key.Id)] }, table);
 
     // The rows of a partitioned table stay where its key has put them.
-    private Table WithCorrections(Table table, Func<TableIndex, bool> isFilled)
+    private static Table WithCorrections(Table table, Func<TableIndex, bool> isFilled)
     {
-        IndexBuilder builder = new(context);
         TableIndex[] indexes =
-            [.. table.Indexes.Select(index => isFilled(index) && !index.IsPartitionKey ? builder.WithCorrections(index) : index)];
+            [.. table.Indexes.Select(index => isFilled(index) && !index.IsPartitionKey ? IndexBuilder.WithCorrections(index) : index)];
         return indexes.SequenceEqual(table.Indexes) ? table : table with { Indexes = indexes };
     }
 

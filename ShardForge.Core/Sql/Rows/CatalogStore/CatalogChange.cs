@@ -89,12 +89,6 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
     /// <summary>The ids of the relations that new or changed definitions read, or name in a string.</summary>
     public HashSet<long> UsedRelations { get; } = [];
 
-    /// <summary>The expressions and queries of the written objects, in which each function of a user has its schema.</summary>
-    public List<string> Texts { get; } = [];
-
-    /// <summary>The written routines.</summary>
-    public List<Routine> Routines { get; } = [];
-
     /// <summary>The oids of the types and routines that were changed, or on which new or changed definitions depend.</summary>
     public HashSet<uint> UsedObjects { get; } = [];
 
@@ -167,8 +161,6 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         _tables[(table ?? old!).Id] = table;
         if (table is null)
             return;
-        Texts.AddRange(table.Columns.Select(static column => column.Default).OfType<string>());
-        Texts.AddRange(table.Checks.Select(static check => check.Condition));
         NoteName(table.Schema, table.Name);
         foreach (TableIndex index in table.Indexes.Where(static index => !index.IsHidden))
             NoteName(table.Schema, index.Name, isIndex: true);
@@ -333,7 +325,6 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
             Build(StoredRowTypes.OidOf(view.Id), StoredRowTypes.Describe(view));
         NoteName(view.Schema, view.Name);
         ChangedRelations.Add(view.Id);
-        Texts.AddRange(view.Columns.Select(static column => column.Default).Append(view.Text).OfType<string>());
         UsedRelations.UnionWith(view.Sources);
         foreach (ViewColumn column in view.Columns)
             Use(column.Name, column.Collation);
@@ -352,7 +343,6 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         foreach (long dropped in old.All.Select(static rule => rule.Id).Except(rules.All.Select(static rule => rule.Id)))
             DeleteComments(catalog.Defined.CommentsOn(Oids.Of(dropped)).Keys);
         _rules[rules.Relation] = rules;
-        Texts.AddRange(rules.All.SelectMany(static rule => rule.Conditions).Select(static condition => condition.Text));
         ChangedRelations.Add(rules.Relation);
         Put(RowRuleTable.RowOf(rules), isKept: !rules.IsEmpty);
     }
@@ -382,11 +372,7 @@ internal sealed class CatalogChange(TransactionStore store, CatalogImage catalog
         {
             Build(type.Oid, type);
             ForgetChecks(type.Oid, type.Checks);
-            Texts.AddRange(type.Checks.Select(static check => check.Condition).Append(type.Default).OfType<string>());
         }
-
-        if (defined is Routine written)
-            Routines.Add(written);
 
         if (defined.Id >= catalog.NextId)
             AssignOwner(NamedObject.Of(defined).Kind, defined.Id, defined.Schema);

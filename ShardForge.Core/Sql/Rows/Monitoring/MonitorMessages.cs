@@ -35,7 +35,7 @@ internal sealed record MonitorAnswer
 
     public List<SlowExecution>? Slow { get; init; }
 
-    /// <summary>The number of slow statements within <see cref="SlowStatements.Window"/>. A node of 0.6 leaves it out.</summary>
+    /// <summary>The number of slow statements within <see cref="SlowStatements.Window"/>.</summary>
     public long? SlowCount { get; init; }
 
     public List<RelationUsage>? Usage { get; init; }

@@ -7,7 +7,7 @@ internal sealed record StatementTotals(uint UserOid, string User, long QueryId, 
 {
     public DatabaseId Database { get; init; }
 
-    /// <summary>The database's name at the first call. A node of 0.6 leaves it out.</summary>
+    /// <summary>The database's name at the first call.</summary>
     public string? DatabaseName { get; init; }
 
     public long Calls { get; set; }

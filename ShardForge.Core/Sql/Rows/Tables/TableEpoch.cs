@@ -62,10 +62,6 @@ internal static class TableEpoch
         Math.Min(FirstPartIn(table.Home), PartCount - 1) * ClientTransaction.FenceSlots is var first
             && table.Home.Contains(new Slot((ushort)first)) ? table.Home : SlotRange.Of(new Slot((ushort)first));
 
-    /// <summary>Returns the slots in which a new epoch is written. A writer of version 0.6 validates a part in any shard.</summary>
-    public static SlotRange SlotsToWrite(Table table, ClusterFeatures features) =>
-        features.IsAgreed(FeatureLevels.HomeEpochs) ? SlotsOf(table) : SlotRange.All;
-
     /// <summary>Returns the parts whose keys are in some slots.</summary>
     public static IEnumerable<int> PartsIn(SlotRange slots) =>
         Enumerable.Range(FirstPartIn(slots), (slots.Last / ClientTransaction.FenceSlots) - FirstPartIn(slots) + 1);
@@ -73,10 +69,7 @@ internal static class TableEpoch
     private static int FirstPartIn(SlotRange slots) => (slots.First + ClientTransaction.FenceSlots - 1) / ClientTransaction.FenceSlots;
 
     /// <summary>Returns a fence that gives each shard which is in the homes of all the tables its own copy of their epoch keys.</summary>
-    /// <remarks>No key outside a home is used at any feature level, because the level may rise before the commit ends.</remarks>
-    /// <param name="tables">The tables.</param>
-    /// <param name="usesInnerParts">False if an epoch of version 0.6, which has none, may have begun since the commit's start.</param>
-    public static ShardFence FenceOf(List<TableStorage> tables, bool usesInnerParts) => slots =>
+    public static ShardFence FenceOf(List<TableStorage> tables) => slots =>
     {
         ReadOnlyMemory<byte>[] keys = new ReadOnlyMemory<byte>[tables.Count];
         for (int i = 0; i < keys.Length; i++)
@@ -85,7 +78,7 @@ internal static class TableEpoch
             int part = Math.Max(FirstPartIn(slots), FirstPartIn(written));
             if (part * ClientTransaction.FenceSlots <= Math.Min(slots.Last, written.Last))
                 keys[i] = tables[i].EpochKeyOf(part);
-            else if (usesInnerParts && FindInnerPart(tables[i].Table.Home, slots) is { } inner)
+            else if (FindInnerPart(tables[i].Table.Home, slots) is { } inner)
                 keys[i] = tables[i].EpochKeyOf(inner);
             else
                 return null;

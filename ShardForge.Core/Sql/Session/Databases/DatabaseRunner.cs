@@ -105,16 +105,6 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
             throw AccessErrors.Denied($"permission denied to {action} database");
     }
 
-    private async Task RequireLevelAsync(DatabaseEntry database)
-    {
-        if (database.IsByParent)
-        {
-            await _store.Client.Context.Features
-                .RequireAsync(FeatureLevels.ColocationByParent, context.Cancellation, "Databases with colocation by_parent")
-                .ConfigureAwait(false);
-        }
-    }
-
     private static SqlException Duplicate(string name) => new(SqlState.DuplicateDatabase, $"database \"{name}\" already exists");
 
     private void Put(StoredEntry row) => _store.Put(row.Key, row.Value);
@@ -134,7 +124,6 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         if (!template.IsTemplate && !Security.Owns(_server.User, template.Id.Oid))
             throw AccessErrors.Denied($"permission denied to copy database \"{source}\"");
         options.CheckFixed(session.Notices);
-        await RequireLevelAsync(database).ConfigureAwait(false);
         if (await FindAsync(create.Name, TableLockMode.AccessExclusive).ConfigureAwait(false) is not null)
             throw Duplicate(create.Name);
         if (_server.FindDatabase(create.Name) is not null)
@@ -241,7 +230,6 @@ internal sealed class DatabaseRunner(SqlSession session, DdlContext context)
         DatabaseEntry old = await FindOwnAsync(alter.Name).ConfigureAwait(false) ?? throw DatabaseImage.Missing(alter.Name);
         options.CheckFixed(session.Notices);
         DatabaseEntry database = options.ApplyTo(old);
-        await RequireLevelAsync(database).ConfigureAwait(false);
         if (!database.AllowsConnections && old.Id == session.Engine.Database)
             throw new SqlException(SqlState.InvalidParameterValue, "cannot disallow connections for current database");
         if (options["owner"] is { } owner && _server.GetRole(owner).Oid != Security.OwnerOf(old.Id.Oid))

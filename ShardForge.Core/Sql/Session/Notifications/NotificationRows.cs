@@ -31,14 +31,14 @@ internal static class NotificationRows
         lockSlot ?? new Slot((ushort)(((SystemTables.Slot.Value / ClientTransaction.FenceSlots) + 1) * ClientTransaction.FenceSlots));
 
     /// <summary>Returns the ranges with the rows of the databases in some slots.</summary>
-    /// <remarks>That includes the catalog's slot, where all senders write who have not seen feature level 8 yet.</remarks>
+    /// <remarks>That includes the catalog's slot, where a node of 0.7 writes until it has seen feature level 8.</remarks>
     public static PlacedRange[] RangesOf(SlotRange slots) =>
         slots.Contains(SystemTables.Slot) ? [s_ofCatalog with { Slots = slots }] : [s_ofCatalog, s_ofCatalog with { Slots = slots }];
 
     /// <summary>Writes a transaction's notifications. Duplicates are sent once, at the position of the first.</summary>
     public static void Write(TransactionStore store, Slot? lockSlot, IEnumerable<ShardForgeNotification> notifications)
     {
-        Slot slot = store.Client.Context.Features.IsAgreed(FeatureLevels.HomeNotifications) ? SlotOf(lockSlot) : SystemTables.Slot;
+        Slot slot = SlotOf(lockSlot);
         SqlValue transaction = SqlValue.From(store.NextRowId());
         long number = 0;
         foreach (ShardForgeNotification each in notifications.DistinctBy(static each => (each.Channel, each.Payload)))

@@ -109,10 +109,6 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         IndexLayout layout = table.Storage.LayoutOf(index);
         if (layout.IsOutdated && _reported.Add(key))
             LogOutdated(logger, name);
-
-        // Until the upgrade is finished, a rebuild would have to compute the former results again.
-        if (!layout.HasOtherData && !_context.Features.IsAgreed(FeatureLevels.CorrectedIndexes))
-            return;
         (long rounds, long left) = _pauses.GetValueOrDefault(key);
         if (left > 0)
             _pauses[key] = (rounds, left - 1);

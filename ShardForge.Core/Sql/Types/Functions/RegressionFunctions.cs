@@ -25,14 +25,13 @@ internal static class RegressionFunctions
             ("regr_slope", static sums => sums.Xx == 0 ? null : sums.Xy / sums.Xx),
             ("regr_intercept", static sums => sums.Xx == 0 ? null : (sums.Y - (sums.X * sums.Xy / sums.Xx)) / sums.Count),
         ];
-        FunctionCatalog steps = catalog.Since(FeatureLevels.FloatAccumulators);
-        steps.Add("float8_regr_accum(float8[], float8, float8) float8[]",
+        catalog.Add("float8_regr_accum(float8[], float8, float8) float8[]",
             static (arguments, context) => ToState(Add(FromState(arguments[0]), arguments[1..], context)));
-        steps.Add("float8_regr_combine(float8[], float8[]) float8[]",
+        catalog.Add("float8_regr_combine(float8[], float8[]) float8[]",
             static (arguments, _) => ToState(Combine(FromState(arguments[0]), FromState(arguments[1]))));
         foreach ((string name, Func<Moments, double?> finish) in all)
         {
-            steps.Add($"float8_{name}(float8[]) float8", (arguments, _) =>
+            catalog.Add($"float8_{name}(float8[]) float8", (arguments, _) =>
                 FromState(arguments[0]) is { Count: > 0 } sums && finish(sums) is { } value ? SqlValue.From(value) : SqlValue.Null);
             catalog.AddAggregate($"{name}(float8, float8) float8", _ => () => new Fold<Moments>(default, Add, (sums, _) =>
                 sums.Count > 0 && finish(sums) is { } value ? SqlValue.From(value) : SqlValue.Null));

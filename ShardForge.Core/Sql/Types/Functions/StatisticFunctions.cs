@@ -43,8 +43,7 @@ internal static class StatisticFunctions
             }
         }
 
-        AddSteps(catalog.Since(FeatureLevels.FloatAccumulators),
-            all.Where(static each => each.Name.Contains('_', StringComparison.Ordinal)));
+        AddSteps(catalog, all.Where(static each => each.Name.Contains('_', StringComparison.Ordinal)));
         RegressionFunctions.AddTo(catalog);
         OrderedSetFunctions.AddTo(catalog);
     }

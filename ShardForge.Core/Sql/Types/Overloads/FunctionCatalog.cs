@@ -15,13 +15,9 @@ internal sealed class FunctionCatalog
     private static readonly Lazy<FunctionCatalog> s_builtIn = new(static () => new FunctionCatalog());
     private readonly Dictionary<string, List<SqlFunction>> _functions = new(StringComparer.Ordinal);
     private readonly Dictionary<string, List<SqlFunction>> _operators = new(StringComparer.Ordinal);
-    private readonly int _level;
 
     /// <summary>Creates the functions and operators of an extension.</summary>
     public FunctionCatalog(Action<FunctionCatalog> define) => define(this);
-
-    private FunctionCatalog(FunctionCatalog whole, int level) =>
-        (_functions, _operators, _level) = (whole._functions, whole._operators, level);
 
     private FunctionCatalog()
     {
@@ -76,9 +72,6 @@ internal sealed class FunctionCatalog
     public IEnumerable<SqlFunction> AllFunctions => _functions.Values.SelectMany(each => each);
 
     public IEnumerable<SqlFunction> AllOperators => _operators.Values.SelectMany(each => each);
-
-    /// <summary>Returns a catalog that adds to this one, and gives its functions a <see cref="SqlFunction.Level"/>.</summary>
-    public FunctionCatalog Since(int level) => new(this, level);
 
     public IReadOnlyList<SqlFunction> GetFunctions(string name) => _functions.GetValueOrDefault(name) ?? [];
 
@@ -147,11 +140,10 @@ internal sealed class FunctionCatalog
             Add(_functions, function);
     }
 
-    private void Add(Dictionary<string, List<SqlFunction>> table, SqlFunction function)
+    private static void Add(Dictionary<string, List<SqlFunction>> table, SqlFunction function)
     {
         if (!table.TryGetValue(function.Name, out List<SqlFunction>? same))
             table.Add(function.Name, same = []);
-        function.Level = _level;
         same.Add(function);
     }
 

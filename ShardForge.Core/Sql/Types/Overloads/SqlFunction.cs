@@ -58,9 +58,6 @@ internal sealed class SqlFunction
 
     public FunctionKind Kind { get; init; }
 
-    /// <summary>The feature level from which all nodes know a built-in function.</summary>
-    public int Level { get; set; }
-
     /// <summary>Whether this stands for a user-defined operator in an expression that is only printed.</summary>
     public bool IsUserOperator { get; init; }
 

@@ -43,8 +43,7 @@ internal sealed class AdvisoryLocks : IPeerRequestHandler
     public ConcurrentDictionary<object, int> Releases { get; } = new();
 
     // Without the only storage node, nobody could take a lock anyway. So no request waits longer because the locks are in its memory.
-    private bool IsAlone => _client.Context.Features.IsAgreed(FeatureLevels.LocalAdvisoryLocks)
-        && !_peers.State.NodesExcept(_peers.NodeId).Any();
+    private bool IsAlone => !_peers.State.NodesExcept(_peers.NodeId).Any();
 
     /// <returns>The cluster's locks, or null unless this node has them in memory.</returns>
     public List<AdvisoryLockEntry>? ListLocal() =>
