@@ -17,10 +17,13 @@ internal readonly record struct Build(string Version)
     /// <summary>The newest release, which is the only one that shares a cluster with <see cref="Present"/>.</summary>
     public static Build Previous => new(s_releases[^1][0]);
 
+    /// <summary>The build of a rollback: the newest release, or today's again in a run that has only the stored data.</summary>
+    public static Build Rollback => Folder == "none" ? Present : Previous;
+
     /// <summary>The versions of all releases, oldest first.</summary>
     public static IEnumerable<string> Releases => s_releases.Select(static release => release[0]);
 
-    /// <summary>The folder in which <c>.ci/released</c> has built releases.</summary>
+    /// <summary>The folder in which <c>.ci/released</c> has built releases, or "none".</summary>
     public static string Folder => Environment.GetEnvironmentVariable("SHARDFORGE_RELEASED") is { Length: > 0 } folder ? folder
         : Path.Combine(RepositoryFiles.Root, "artifacts", "released");
 

@@ -9,8 +9,9 @@ public sealed class FeedUpgradeTests
     private const string Node = "n1";
 
     [TestCase("0.5.0", true, Category = "Compatibility")]
-    [TestCase("0.6.0", false)]
     [TestCase("0.6.0", true, Category = "Compatibility")]
+    [TestCase("0.7.0", false)]
+    [TestCase("0.7.0", true, Category = "Compatibility")]
     public async Task A_slot_a_consumer_and_a_stream_resume_after_the_upgrade_the_rollback_and_the_finish(string version, bool isKilled)
     {
         (MixedCluster stored, string position) = await StoredCluster.OpenAsync(
@@ -27,7 +28,7 @@ public sealed class FeedUpgradeTests
         PaymentFeeds feeds = new();
         int id = 1;
         foreach ((Build build, bool finishes) in ((Build, bool)[])
-            [(Build.Present, false), (Build.Previous, false), (Build.Present, true), (Build.Present, false)])
+            [(Build.Present, false), (Build.Rollback, false), (Build.Present, true), (Build.Present, false)])
         {
             // The slot and the stream get one change of the earlier build, and all three get two that are made before they resume.
             await cluster.RestartAsync(Node, build);
@@ -47,7 +48,8 @@ public sealed class FeedUpgradeTests
     }
 
     [TestCase("0.5.0")]
-    [TestCase("0.6.0", Category = "Compatibility")]
+    [TestCase("0.6.0")]
+    [TestCase("0.7.0", Category = "Compatibility")]
     public async Task A_move_that_is_following_goes_on_can_go_back_and_is_finished(string version)
     {
         await using Move move = await Move.OpenAsync("move.following", version, static async old =>
@@ -55,7 +57,7 @@ public sealed class FeedUpgradeTests
             Assert.That(await old.StepAsync("once"), Is.EqualTo("Following 2"));
             await old.WriteAsync();
         });
-        foreach (Build build in (Build[])[Build.Previous, Build.Present])
+        foreach (Build build in (Build[])[Build.Rollback, Build.Present])
         {
             Assert.That(await move.StepAsync("once"), Is.EqualTo("Following 2"));
             await move.CheckAsync();
@@ -68,7 +70,7 @@ public sealed class FeedUpgradeTests
     }
 
     [Test]
-    public async Task A_move_that_is_copying_goes_on([Values("0.5.0", "0.6.0")] string version)
+    public async Task A_move_that_is_copying_goes_on([Values("0.5.0", "0.6.0", "0.7.0")] string version)
     {
         await using Move move = await Move.OpenAsync("move.copying", version, static async old =>
         {
@@ -86,7 +88,7 @@ public sealed class FeedUpgradeTests
     }
 
     [Test]
-    public async Task The_way_back_that_a_finished_move_has_kept_is_followed([Values("0.5.0", "0.6.0")] string version)
+    public async Task The_way_back_that_a_finished_move_has_kept_is_followed([Values("0.5.0", "0.6.0", "0.7.0")] string version)
     {
         await using Move move = await Move.OpenAsync("move.reversed", version, static async old =>
         {

@@ -29,7 +29,7 @@ public sealed class Level7Tests
             return before;
         });
         await using MixedCluster cluster = stored;
-        foreach (Build build in (Build[])[Build.Present, Build.Previous, Build.Present])
+        foreach (Build build in (Build[])[Build.Present, Build.Rollback, Build.Present])
         {
             await cluster.RestartAsync(node, build);
             Assert.That(await cluster[node].RunAsync(Rows), Is.EqualTo("5000|12502493"));
@@ -101,17 +101,16 @@ public sealed class Level7Tests
     [Test]
     public async Task A_member_that_was_down_catches_up_from_a_retained_log()
     {
-        (MixedCluster stored, _) = await StoredCluster.OpenAsync("retained", s_release, s_nodes, static async old =>
-        {
-            // A shard retains up to three quarters of its size on disk, so its values must not compress.
-            await old["n1"].AskAsync<bool>("noise 300 1000000");
-            await old.UntilAsync("n3", static report => report.Problems.Count == 0, "is healthy");
-            await old.StopAsync("n3");
-            await old["n1"].AskAsync<bool>("noise 150 1000001");
-            await MixedCluster.UntilAsync(() => Task.FromResult(HasRetainedLog(old)), "a log is retained");
-            return "";
-        });
-        await using MixedCluster cluster = stored;
+        // A shard retains up to three quarters of its size on disk, so its values must not compress. That is too much to be committed.
+        await using MixedCluster cluster =
+            await MixedCluster.StartAsync(isListed: true, [.. s_nodes.Select(static node => (node, Build.Previous))]);
+        await cluster["n1"].AskAsync<bool>("noise 300 1000000");
+        await cluster.UntilAsync("n3", static report => report.Problems.Count == 0, "is healthy");
+        await cluster.StopAsync("n3");
+        await cluster["n1"].AskAsync<bool>("noise 150 1000001");
+        await MixedCluster.UntilAsync(() => Task.FromResult(HasRetainedLog(cluster)), "a log is retained");
+        await cluster.StopAllAsync(isKilled: true);
+
         await cluster.StartAllAsync(Build.Present, s_nodes);
         await cluster.UntilAsync("n3", static report => report.Problems.Count == 0, "is healthy");
         await MixedCluster.UntilAsync(() => Task.FromResult(!HasRetainedLog(cluster)), "the retained logs are deleted");

@@ -120,6 +120,13 @@ internal sealed class MixedCluster : IAsyncDisposable
         return nodes;
     }
 
+    /// <summary>Kills all nodes at once, so that none can finish what another has begun.</summary>
+    public async Task KillAllAsync()
+    {
+        await Task.WhenAll(_nodes.Values.Select(static node => node.KillAsync()));
+        await StopAllAsync(isKilled: true);
+    }
+
     /// <summary>Starts nodes that were stopped, all at once.</summary>
     public async Task StartAllAsync(Build build, params string[] nodes)
     {

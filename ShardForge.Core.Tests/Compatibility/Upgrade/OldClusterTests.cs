@@ -5,7 +5,7 @@ using ShardForge.Admin;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>A cluster from before 0.6 gets feature level 7 before today's build serves it (R195).</summary>
+/// <summary>A cluster from before 0.7 gets feature level 8 before today's build serves it (R195).</summary>
 [Category("Upgrade")]
 public sealed class OldClusterTests
 {
@@ -19,10 +19,10 @@ public sealed class OldClusterTests
     {
         await using MixedCluster cluster = await StoredAsync(version);
         await cluster.StartAllAsync(Build.Present, "n1", "n2");
-        Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(7));
+        Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(8));
         await WorkAndVerifyAsync(cluster);
 
-        // After a kill, version 0.6 has to replay the commands that have raised the level.
+        // After a kill, version 0.7 has to replay the commands that have raised the level.
         await cluster.RestartAllAsync(Build.Previous, isKilled: true);
         await WorkAndVerifyAsync(cluster);
 
@@ -49,20 +49,30 @@ public sealed class OldClusterTests
         await WayBackTests.FinishAsync(cluster);
     }
 
+    /// <summary>Versions before 0.7 had plain links, and needed no secret.</summary>
     [Test]
     [Category("Compatibility")]
-    public async Task A_cluster_whose_upgrade_to_0_6_was_never_finished_takes_a_rolling_upgrade()
+    public async Task A_stopped_cluster_opens_with_a_secret([Values("0.5.0", "0.6.0", "0.7.0")] string version)
     {
-        await using MixedCluster cluster = await StoredAsync("0.5.0");
+        await using MixedCluster cluster = await StoredAsync(version);
+        await cluster.StartAllAsync(Build.Present, s_nodes);
+        Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(8));
+        await WorkAndVerifyAsync(cluster);
+    }
+
+    [Test]
+    public async Task A_cluster_whose_upgrade_to_0_7_was_never_finished_takes_a_rolling_upgrade()
+    {
+        await using MixedCluster cluster = await StoredAsync("0.6.0");
         await cluster.StartAllAsync(Build.Previous, s_nodes);
-        Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(6));
+        Assert.That(await LevelAsync(cluster["n1"]), Is.EqualTo(7));
         await cluster.WorkAsync("n1");
         await cluster.WorkAsync("n2");
         foreach (Build build in (Build[])[Build.Present, Build.Previous])
         {
             await cluster.StopAsync("n3");
             await cluster.RestartAsync("n3", build);
-            Assert.That(await LevelAsync(cluster["n3"]), Is.EqualTo(7));
+            Assert.That(await LevelAsync(cluster["n3"]), Is.EqualTo(8));
             await cluster.WorkAsync("n3");
             await cluster.WaitForWorkAsync(Operations);
         }

@@ -3,16 +3,13 @@ using ShardForge.Cli;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>However a cluster of 0.6 secures its links, it gets authenticated and encrypted ones node by node, while clients work.</summary>
+/// <summary>However a cluster secures its links, it is upgraded node by node while clients work.</summary>
 [Category("Upgrade")]
 public sealed class PeerSecurityUpgradeTests
 {
     private const int Operations = 20;
     private const string Secret = MixedCluster.Secret;
     private static readonly string[] s_nodes = ["n1", "n2", "n3"];
-
-    // A section without any setting would be refused.
-    private static readonly object s_neither = new { ShardCount = 4 };
 
     [Test]
     public async Task A_cluster_with_certificates_is_upgraded_as_usual()
@@ -30,43 +27,12 @@ public sealed class PeerSecurityUpgradeTests
     }
 
     [Test]
-    public async Task A_cluster_with_a_weak_secret_gets_a_new_one()
-    {
-        await using MixedCluster cluster = MixedCluster.Stopped(isListed: true, s_nodes);
-        await RollAsync(cluster, new { ClusterSecret = "old" },
-            new { ClusterSecret = Secret, AdditionalClusterSecrets = "old" }, new { ClusterSecret = Secret });
-    }
-
-    [Test]
-    [Category("Compatibility")]
-    public async Task A_cluster_without_a_secret_gets_one()
-    {
-        await using MixedCluster cluster = MixedCluster.Stopped(isListed: true, s_nodes);
-        await RollAsync(cluster, s_neither,
-            new { ClusterSecret = Secret, AllowPeersWithoutSecret = true }, new { ClusterSecret = Secret });
-    }
-
-    [Test]
     public async Task The_restart_that_upgrades_a_node_also_gives_it_certificates()
     {
         await using MixedCluster cluster = MixedCluster.Stopped(isListed: true, s_nodes);
         object tls = await MakeCertificatesAsync(cluster.DirectoryOf("tls"));
         await RollAsync(cluster, new { ClusterSecret = Secret },
             new { ClusterSecret = Secret, PeerTls = tls, AllowPeersWithoutTls = true }, new { ClusterSecret = Secret, PeerTls = tls });
-    }
-
-    [Test]
-    public async Task A_node_with_neither_a_secret_nor_certificates_refuses_to_start()
-    {
-        await using MixedCluster cluster = MixedCluster.Stopped(isListed: true, "n1");
-        cluster.Configure("n1", s_neither);
-        await cluster.RestartAsync("n1", Build.Previous);
-        await cluster.StopAsync("n1");
-        Dictionary<string, string> before = DirectoryFingerprint.Take(cluster.DirectoryOf("n1"));
-
-        cluster.Start("n1", Build.Present);
-        Assert.That(await cluster["n1"].TryWaitUntilReadyAsync(), Does.Contain("ConfigurationException").And.Contain("ClusterSecret"));
-        Assert.That(DirectoryFingerprint.Take(cluster.DirectoryOf("n1")), Is.EqualTo(before), "files that the refused start changed");
     }
 
     /// <summary>Starts the release, restarts all nodes in turn with today's build for each step, and finishes the upgrade.</summary>

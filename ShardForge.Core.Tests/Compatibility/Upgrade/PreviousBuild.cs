@@ -3,7 +3,7 @@ using ShardForge.Tests.Docs;
 
 namespace ShardForge.Tests.Compatibility.Upgrade;
 
-/// <summary>Builds the newest release, unless <c>SHARDFORGE_RELEASED</c> names a folder that has it.</summary>
+/// <summary>Builds the newest release, unless <c>SHARDFORGE_RELEASED</c> names a folder that has it, or is "none".</summary>
 [SetUpFixture]
 public sealed class PreviousBuild
 {

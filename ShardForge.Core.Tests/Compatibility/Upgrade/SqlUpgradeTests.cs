@@ -11,7 +11,6 @@ public sealed class SqlUpgradeTests
     private const int Payments = 20;
 
     [Test]
-    [Category("Compatibility")]
     public async Task No_acknowledged_transaction_is_lost_in_a_rolling_upgrade()
     {
         string[] nodes = ["n1", "n2", "n3"];
@@ -36,7 +35,7 @@ public sealed class SqlUpgradeTests
         // While the cluster is mixed, a node of each build changes a table that the clients write.
         await UpgradeAsync("n1", Build.Present, isKilled: false);
         await MigrateAsync("n1", "create index if not exists by_amount on payment (amount)");
-        await RefusesToFinishAsync("n1", "while n2 runs 0.6.0 and n3 runs 0.6.0");
+        await RefusesToFinishAsync("n1", "while n2 runs 0.7.0 and n3 runs 0.7.0");
         await RefusesToFinishAsync("n3", "while n3 runs an older version");
         await UpgradeAsync("n2", Build.Present, isKilled: true);
         await MigrateAsync("n3", "alter table payment add column if not exists note text default 'none'");
@@ -47,9 +46,9 @@ public sealed class SqlUpgradeTests
         await UpgradeAsync("web", Build.Present, isKilled: false);
         await UpgradeAsync("n2", Build.Previous, isKilled: false);
         await UpgradeAsync("n2", Build.Present, isKilled: false);
-        Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(7));
+        Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(8));
         await MixedCluster.UntilAsync(() => cluster["web"].AskAsync<bool>("finish"), "the upgrade is finished");
-        await cluster.UntilAsync("n3", static report => report.FeatureLevel == 8, "has feature level 8");
+        await cluster.UntilAsync("n3", static report => report.FeatureLevel == 9, "has feature level 9");
         await clients.WaitForPaymentsAsync(Payments);
 
         // New tables get the home that the release gave their database.

@@ -62,6 +62,8 @@ public sealed class StoredFeatureTests
     [TestCase("0.5.0", true, Category = "Compatibility")]
     [TestCase("0.6.0", false)]
     [TestCase("0.6.0", true, Category = "Compatibility")]
+    [TestCase("0.7.0", false)]
+    [TestCase("0.7.0", true, Category = "Compatibility")]
     public async Task A_directory_opens_whole_and_can_go_back_to_the_newest_release(string version, bool isKilled)
     {
         Build release = new(version);
@@ -83,14 +85,14 @@ public sealed class StoredFeatureTests
         await cluster.RestartAsync(Node, Build.Present);
         Assert.That(await AskAsync(cluster, Node), Is.EqualTo(WithoutTemplates(released)));
         Assert.That(await cluster[Node].AskAsync<long>("cold"), Is.Positive);
-        await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 7, Problems: [] }, "is healthy at level 7");
+        await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 8, Problems: [] }, "is healthy at level 8");
         if (release.IsAtLeast("0.4.0"))
             await Level5Features.CheckStatisticsAsync(await cluster[Node].FindPostgresPortAsync());
         await UseAsync(cluster[Node]);
         string changed = await AskAsync(cluster, Node);
 
         await cluster.StopAsync(Node, isKilled);
-        await cluster.RestartAsync(Node, Build.Previous);
+        await cluster.RestartAsync(Node, Build.Rollback);
         Assert.That(await AskAsync(cluster, Node), Is.EqualTo(changed), "after the rollback");
 
         await cluster.StopAsync(Node);
@@ -103,7 +105,7 @@ public sealed class StoredFeatureTests
 
     [Test]
     [Category("Compatibility")]
-    public async Task An_upgrade_that_was_never_finished_gets_level_7_and_keeps_the_way_back_to_0_6()
+    public async Task An_upgrade_that_was_never_finished_gets_level_8_and_keeps_the_way_back_to_0_7()
     {
         int rows = 2;
         (MixedCluster stored, _) = await StoredCluster.OpenAsync("unfinished", new("0.3.0"), ["n1"], static async old =>
@@ -119,17 +121,16 @@ public sealed class StoredFeatureTests
             return "";
         });
         await using MixedCluster cluster = stored;
-        foreach ((Build build, int level) in ((Build, int)[])
-            [(Build.Previous, 6), (Build.Present, 7), (Build.Previous, 7), (Build.Present, 7)])
+        foreach (Build build in (Build[])[Build.Present, Build.Rollback, Build.Present])
         {
             await cluster.StopAllAsync(isKilled: false);
             await cluster.RestartAsync("n1", build);
             await WriteAsync();
-            Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(level));
+            Assert.That((await cluster["n1"].AskAsync<NodeReport>("status")).FeatureLevel, Is.EqualTo(8));
         }
 
         Assert.That(await cluster["n1"].AskAsync<bool>("finish"), Is.True);
-        await cluster.UntilAsync("n1", static report => report.FeatureLevel == 8, "has feature level 8");
+        await cluster.UntilAsync("n1", static report => report.FeatureLevel == 9, "has feature level 9");
         await WriteAsync();
 
         async Task WriteAsync() =>
@@ -139,7 +140,8 @@ public sealed class StoredFeatureTests
     [TestCase("0.3.0")]
     [TestCase("0.4.0", Category = "Compatibility")]
     [TestCase("0.5.0")]
-    [TestCase("0.6.0", Category = "Compatibility")]
+    [TestCase("0.6.0")]
+    [TestCase("0.7.0", Category = "Compatibility")]
     public async Task A_backup_and_its_archive_are_restored(string version)
     {
         Build release = new(version);
@@ -176,6 +178,8 @@ public sealed class StoredFeatureTests
             await Level5Features.CreateAsync(port);
         if (release.IsAtLeast("0.5.0"))
             await Level6Features.CreateAsync(port);
+        if (release.IsAtLeast("0.7.0"))
+            await Level8Features.CreateAsync(port);
     }
 
     private static async Task<string> AskAsync(MixedCluster cluster, string node)
@@ -190,6 +194,8 @@ public sealed class StoredFeatureTests
             answers.AddRange(await Level5Features.AskAsync(cluster, node));
         if (await Level6Features.ExistAsync(main))
             answers.AddRange(await Level6Features.AskAsync(port));
+        if (await Level8Features.ExistAsync(main))
+            answers.AddRange(await Level8Features.AskAsync(port));
         return WithoutTemplates(string.Join('\n', answers));
     }
 
@@ -202,6 +208,8 @@ public sealed class StoredFeatureTests
             await Level5Features.UseAsync(connection.Port);
         if (await Level6Features.ExistAsync(connection))
             await Level6Features.UseAsync(connection.Port);
+        if (await Level8Features.ExistAsync(connection))
+            await Level8Features.UseAsync(connection.Port);
         Assert.That(await node.AskAsync<string[]>("check"), Is.Empty);
     }
 }

@@ -95,7 +95,7 @@ public sealed class UpgradeTests
 
         await cluster.UntilAsync("n3", static report => report.Held == 0, "has given its replicas away");
         await cluster.StopAsync("n3");
-        await cluster.UntilAsync("n4", static report => report is { Connected: 3, Problems: [], FeatureLevel: 7 }, "is healthy without n3");
+        await cluster.UntilAsync("n4", static report => report is { Connected: 3, Problems: [], FeatureLevel: 8 }, "is healthy without n3");
         await cluster.VerifyAsync();
     }
 
