@@ -56,6 +56,20 @@ public sealed class TableStatisticsTests
         Assert.That(await db.RunAsync("select pg_total_relation_size('wide')"), Is.EqualTo("0"));
     }
 
+    [Test, Category("Slow")]
+    public async Task The_shards_of_a_silent_node_are_measured_on_other_replicas()
+    {
+        await using ShardForge.Testing.ShardForgeTestCluster cluster = await ShardForge.Testing.ShardForgeTestCluster.StartAsync(new());
+        await cluster[0].RunAsync("create table t as select generate_series(1, 100) as id");
+        const string Sizes = "select pg_relation_size(relid) is null, n_live_tup is null from pg_stat_user_tables";
+        foreach (int paused in (int[])[1, 2])
+        {
+            await cluster.PauseAsync(paused);
+            Assert.That(await cluster[0].RunAsync(Sizes), Is.EqualTo("f|f"));
+            await cluster.ResumeAsync(paused);
+        }
+    }
+
     [Test]
     public async Task Scans_and_writes_are_counted_for_each_table_and_index()
     {

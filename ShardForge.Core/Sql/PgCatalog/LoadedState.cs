@@ -30,10 +30,8 @@ internal sealed class LoadedState
 
     public Dictionary<UsageKey, RelationUsage>? Usage { get; set; }
 
-    /// <summary>The sizes of all tables and indexes. It stays null if a shard did not answer.</summary>
+    /// <summary>The sizes of all tables and indexes.</summary>
     public RelationSizes? Sizes { get; set; }
-
-    public bool HasAskedForSizes { get; set; }
 
     public bool? IsDatabaseDropped { get; set; }
 

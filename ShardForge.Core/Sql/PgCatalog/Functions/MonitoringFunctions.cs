@@ -29,8 +29,8 @@ internal static class MonitoringFunctions
             _ => server.Objects.TryGetRelation(ServerFunctions.OidOf(arguments[0]), out RelationEntry? relation)
                 ? OfRelation(function, relation, arguments is [_, var fork] ? fork.Text : "main") : null,
         };
-        return measure is not null && await ActivityRelations.LoadSizesAsync(server, run).ConfigureAwait(false) is { } sizes
-            ? Cell.Number(measure(sizes)) : SqlValue.Null;
+        return measure is null ? SqlValue.Null
+            : Cell.Number(measure(await ActivityRelations.LoadSizesAsync(server, run).ConfigureAwait(false)));
     }
 
     private static async Task ResetAsync(ServerView server, long[] filter, CancellationToken cancellationToken)

@@ -87,17 +87,8 @@ internal static class ActivityRelations
     }
 
     /// <summary>Loads the sizes once for a statement.</summary>
-    /// <returns>Null, after a warning, if they are unknown.</returns>
-    public static async ValueTask<RelationSizes?> LoadSizesAsync(ServerView server, StatementRun run)
-    {
-        if (server.Loaded.HasAskedForSizes)
-            return server.Loaded.Sizes;
-        server.Loaded.Sizes = await MonitorOf(server).GetSizesAsync(run.Cancellation).ConfigureAwait(false);
-        server.Loaded.HasAskedForSizes = true;
-        if (server.Loaded.Sizes is null)
-            server.Session.Notices.Add("WARNING", SqlState.Warning, "Sizes are unknown, because a shard did not answer.");
-        return server.Loaded.Sizes;
-    }
+    public static async ValueTask<RelationSizes> LoadSizesAsync(ServerView server, StatementRun run) =>
+        server.Loaded.Sizes ??= await MonitorOf(server).RequireSizesAsync(run.Cancellation).ConfigureAwait(false);
 
     private static SystemRows<RelationEntry> Tables(Func<RelationEntry, bool> isWanted) => new SystemRows<RelationEntry>(
         server => server.Objects.Relations.Where(relation => relation.Kind is 'r' or 'm' && isWanted(relation)))

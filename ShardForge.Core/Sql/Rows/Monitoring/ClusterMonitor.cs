@@ -1,7 +1,9 @@
 using System.Text.Json;
+using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Settings;
 using ShardForge.Network;
+using ShardForge.Sql.Syntax;
 using ShardForge.Transactions;
 
 namespace ShardForge.Sql.Rows.Monitoring;
@@ -14,6 +16,7 @@ internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerB
 {
     // The events that the nodes have in memory are shown even while the stored ones cannot be read.
     private static readonly TimeSpan s_storedEventsLimit = TimeSpan.FromSeconds(3);
+    private static readonly TimeSpan s_sizesPause = TimeSpan.FromMilliseconds(250);
 
     public Task<Collected<ClusterStatements>> GetStatementsAsync(CancellationToken cancellationToken) =>
         CollectAsync(new MonitorRequest(MonitorQuestion.Statements), static answers => new ClusterStatements(
@@ -54,22 +57,51 @@ internal sealed class ClusterMonitor(SqlMonitor local, StoreClient client, PeerB
         JsonSerializer.SerializeToUtf8Bytes(new MonitorRequest(MonitorQuestion.TableNews, News: news), MonitorJson.Default.MonitorRequest));
 
     /// <summary>Has one replica of each shard measured. All nodes choose the same replicas, so that they share their surveys.</summary>
-    /// <returns>Null if some shard could not be measured.</returns>
+    /// <remarks>The shards of a node that does not answer go to their next replicas. Such a node is not asked again.</remarks>
+    /// <returns>Null if no replica of some shard could be measured.</returns>
     public async Task<RelationSizes?> GetSizesAsync(CancellationToken cancellationToken)
     {
         ClusterState state = peers.State;
         HashSet<string> able = [peers.NodeId, .. state.NodesExcept(peers.NodeId).Where(CanAnswer).Select(static node => node.NodeId)];
-        ILookup<string?, int> shards = state.Shards.ToLookup(
-            shard => shard.Group.Replicas.OrderBy(replica => replica.Replica != shard.PreferredLeader)
-                .Select(static replica => replica.NodeId).FirstOrDefault(able.Contains),
-            static shard => shard.Shard.Value);
-        if (shards.Contains(null))
-            return null;
-        MonitorAnswer?[] answers = await Task.WhenAll(shards.Select(
-            part => AskAsync(part.Key!, new MonitorRequest(MonitorQuestion.Sizes, Shards: [.. part]), cancellationToken)))
-            .ConfigureAwait(false);
-        return Array.Exists(answers, static answer => answer is null) ? null
-            : new RelationSizes(answers.SelectMany(static answer => answer!.Sizes!));
+        List<IndexSize> sizes = [];
+        HashSet<int> measured = [];
+        while (measured.Count < state.Shards.Count)
+        {
+            IGrouping<string?, int>[] parts = [.. state.Shards.Where(shard => !measured.Contains(shard.Shard.Value)).GroupBy(
+                shard => shard.Group.Replicas.OrderBy(replica => replica.Replica != shard.PreferredLeader)
+                    .Select(static replica => replica.NodeId).FirstOrDefault(able.Contains),
+                static shard => shard.Shard.Value, StringComparer.Ordinal)];
+            if (Array.Exists(parts, static part => part.Key is null))
+                return null;
+            MonitorAnswer?[] answers = await Task.WhenAll(parts.Select(
+                part => AskAsync(part.Key!, new MonitorRequest(MonitorQuestion.Sizes, Shards: [.. part]), cancellationToken)))
+                .ConfigureAwait(false);
+            foreach ((IGrouping<string?, int> part, MonitorAnswer? answer) in parts.Zip(answers))
+            {
+                if (answer is null)
+                    able.Remove(part.Key!);
+                else
+                    measured.UnionWith(part);
+                sizes.AddRange(answer?.Sizes ?? []);
+            }
+        }
+
+        return new RelationSizes(sizes);
+    }
+
+    /// <summary>Like <see cref="GetSizesAsync"/>, but asks again while shards move or long surveys are under way.</summary>
+    /// <exception cref="SqlException">57P03: some shard was not measured within the operation timeout.</exception>
+    public async Task<RelationSizes> RequireSizesAsync(CancellationToken cancellationToken)
+    {
+        using Deadline deadline = client.Context.StartDeadline(cancellationToken);
+        while (true)
+        {
+            if (await GetSizesAsync(cancellationToken).ConfigureAwait(false) is { } sizes)
+                return sizes;
+            if (deadline.Remaining <= s_sizesPause)
+                throw new SqlException(SqlState.CannotConnectNow, "sizes are unknown, because no replica of a shard has answered");
+            await Task.Delay(s_sizesPause, client.Context.TimeProvider, cancellationToken).ConfigureAwait(false);
+        }
     }
 
     /// <summary>Has one replica of each shard draw blocks of a table's rows. A node of an older release gives no answer.</summary>

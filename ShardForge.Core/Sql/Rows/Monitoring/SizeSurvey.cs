@@ -34,26 +34,30 @@ internal sealed class SizeSurvey(TransactionContext context)
 {
     private const int SampleEntries = 256, CheapEntriesMax = 20_000, ReuseTimes = 50;
 
+    // While other nodes are silent, this one is asked for its own shards and then for theirs.
+    private const int ListsKeptMax = 4;
+
     // This is less than the time for which another node waits for the answer.
     private static readonly TimeSpan s_refreshWait = TimeSpan.FromSeconds(1);
     private static readonly StorageScanOptions s_uncached = new() { BypassesCache = true };
 
     private readonly Lock _gate = new();
-    private (int[] Shards, Task<List<IndexSize>?> Sizes)? _running;
-    private LongSurvey? _kept;
+    private readonly List<(int[] Shards, Task<List<IndexSize>?> Sizes)> _running = [];
+    private LongSurvey[] _kept = [];
 
     /// <returns>The sizes, or null if one of the shards has no readable replica here.</returns>
     public async Task<List<IndexSize>?> GetAsync(int[] shards, CancellationToken cancellationToken)
     {
         Task<List<IndexSize>?> survey;
-        LongSurvey? kept = Volatile.Read(ref _kept) is { } last && last.Shards.AsSpan().SequenceEqual(shards) ? last : null;
+        LongSurvey? kept = Array.Find(Volatile.Read(ref _kept), each => each.Shards.SequenceEqual(shards));
         if (kept is not null && context.TimeProvider.GetElapsedTime(kept.EndedAt) < kept.Duration * ReuseTimes)
             return kept.Sizes;
         lock (_gate)
         {
-            if (_running is not { Sizes.IsCompleted: false } running || !running.Shards.AsSpan().SequenceEqual(shards))
-                _running = (shards, Task.Run(() => Run(shards), CancellationToken.None));
-            survey = _running.Value.Sizes;
+            _running.RemoveAll(static each => each.Sizes.IsCompleted);
+            if (!_running.Exists(each => each.Shards.SequenceEqual(shards)))
+                _running.Add((shards, Task.Run(() => Run(shards), CancellationToken.None)));
+            survey = _running.Find(each => each.Shards.SequenceEqual(shards)).Sizes;
         }
 
         if (kept is not null)
@@ -79,8 +83,10 @@ internal sealed class SizeSurvey(TransactionContext context)
         }
 
         List<IndexSize> sizes = [.. pass.Sizes.Values];
-        Volatile.Write(ref _kept, pass.EntriesRead <= CheapEntriesMax ? null
-            : new LongSurvey(shards, sizes, context.TimeProvider.GetTimestamp(), context.TimeProvider.GetElapsedTime(begun)));
+        LongSurvey[] own = pass.EntriesRead <= CheapEntriesMax ? []
+            : [new LongSurvey(shards, sizes, context.TimeProvider.GetTimestamp(), context.TimeProvider.GetElapsedTime(begun))];
+        lock (_gate)
+            _kept = [.. own.Concat(_kept.Where(each => !each.Shards.SequenceEqual(shards))).Take(ListsKeptMax)];
         return sizes;
     }
 
