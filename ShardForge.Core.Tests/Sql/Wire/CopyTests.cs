@@ -53,7 +53,7 @@ public sealed class CopyTests
 
     [TestCase("\u00EF\u00BB\u00BF1,a,1.5\r\n2,b,\r\n")]
     [TestCase("1,a,1.5\r2,b,")]
-    [TestCase("\"1\",\"a\", 1.5 \n+2,b,\n\\.\nignored")]
+    [TestCase("\"1\",\"a\", 1.5 \n+2,b,\n\\.\n")]
     public async Task Equivalent_spellings_of_a_copy_file_load_the_same_rows(string file)
     {
         await LoadAsync(file);
@@ -131,6 +131,83 @@ public sealed class CopyTests
 
         await using NpgsqlBinaryExporter export = await client.BeginBinaryExportAsync("copy t (id, price) to stdout binary");
         Assert.That((export.StartRow(), export.Read<int>(), export.Read<decimal>(), export.StartRow()), Is.EqualTo((2, 2, 1.50m, -1)));
+    }
+
+    [TestCase("a\n\\.\nb\n", @"\. a b")]
+    [TestCase("\\.\r\n\\.\r\n", @"\. \.")]
+    [TestCase("a\n\\.", @"\. a")]
+    public async Task A_backslash_and_a_dot_are_a_row_of_CSV(string file, string expected)
+    {
+        foreach (int piece in (int[])[1, 3, int.MaxValue])
+        {
+            await _db.AskAsync("delete from t");
+            await _db.CopyFromAsync("copy t (name) from stdin csv", new PieceStream(Encoding.UTF8.GetBytes(file), piece));
+            Assert.That(await _db.AskAsync("select string_agg(name, ' ' order by name) from t"), Is.EqualTo(expected));
+        }
+    }
+
+    [TestCase("psql", "copy t (name) from stdin csv", "a\n\\.\n", null, 1)]
+    [TestCase("psql", "COPY  t (name) FROM STDIN csv", "a\n\\.\nb\n", null, 3)]
+    [TestCase("psql", "COPY  t (name) FROM STDIN csv", "a\n\\.\n", "22P04", 0)]
+    [TestCase("psql", "COPY  t (id, name) FROM STDIN csv", "1,a\n\\.\n", null, 1)]
+    [TestCase("other", "copy t (name, id) from stdin csv", "a,1\n\\.\nb,2\n", "22P04", 0)]
+    [TestCase("other", "copy t (name) from stdin", "a\n\\.\nb\nc\n", null, 1)]
+    public async Task The_end_marker_drops_no_row_of_CSV(string client, string statement, string file, string? state, int count)
+    {
+        await _db.AskAsync($"set application_name = {client}");
+        Assert.That(await _db.CopyFromAsync(statement, new PieceStream(Encoding.UTF8.GetBytes(file), 1)).StateAsync(), Is.EqualTo(state));
+        Assert.That(await _db.AskAsync("select count(*) from t"), Is.EqualTo(count));
+    }
+
+    [TestCase("silent", 0)]
+    [TestCase("default", 1)]
+    [TestCase("verbose", 6)]
+    public async Task Rows_whose_values_do_not_fit_their_types_are_skipped(string verbosity, int noticeCount)
+    {
+        await _db.AskAsync("""
+            drop domain if exists positive cascade; create domain positive as int not null check (value > 0);
+            alter table t alter name type varchar(2), alter name drop default, alter price type positive
+            """);
+        List<string> notices = [];
+        _db.Notice += (_, notice) => notices.Add(notice.Message);
+        const string File = "x,a,1\n1,a,1\n2,long,1\n3,a,0\n4,a,\ny\n5,,2\n";
+        Assert.That(await LoadAsync(File, $"format csv, on_error ignore, reject_limit 5, log_verbosity {verbosity}"), Is.EqualTo(2));
+        Assert.That(await _db.AskAsync(Rows), Is.EqualTo("(1,a,1) (5,,2)"));
+        string[] all =
+        [
+            "skipping row due to data type incompatibility at line 1 for column \"id\": \"x\"",
+            "skipping row due to data type incompatibility at line 3 for column \"name\": \"long\"",
+            "skipping row due to data type incompatibility at line 4 for column \"price\": \"0\"",
+            "skipping row due to data type incompatibility at line 5 for column \"price\": null input",
+            "skipping row due to data type incompatibility at line 6 for column \"id\": \"y\"",
+            "5 rows were skipped due to data type incompatibility",
+        ];
+        Assert.That(notices, Is.EqualTo(all[^noticeCount..]));
+    }
+
+    [TestCase("1,a,1\nx,a,1\ny,a,1\n", "on_error ignore, reject_limit 1", "22P02")]
+    [TestCase("1,a,1\n1,a,1\n", "on_error ignore", "23505")]
+    [TestCase("1,a,1\n,a,1\n", "on_error ignore", "23502")]
+    [TestCase("1,a,1\n2,a\n", "on_error ignore", "22P04")]
+    [TestCase("1,a,1\nx,a,1,1\n", "on_error ignore", "22P04")]
+    [TestCase("1,a,1\nx,\u00E9,1\n", "on_error ignore", "22021")]
+    [TestCase("x,a,1\n", "on_error stop", "22P02")]
+    [TestCase("", "on_error skip", "22023")]
+    [TestCase("", "reject_limit 1", "22023")]
+    [TestCase("", "on_error ignore, reject_limit 0", "22023")]
+    [TestCase("", "log_verbosity loud", "22023")]
+    public async Task Other_errors_fail_a_load_that_skips_rows(string file, string options, string state)
+    {
+        Assert.That(await LoadAsync(file, $"format csv, {options}").StateAsync(), Is.EqualTo(state));
+        Assert.That(await _db.AskAsync("select count(*) from t"), Is.Zero);
+    }
+
+    [Test]
+    public async Task A_star_forces_null_or_not_null_in_all_columns()
+    {
+        await LoadAsync("1,\"\",\"\"\n", "format csv, force_null *");
+        await _db.CopyFromAsync("copy t (id, name) from stdin csv force not null *", new MemoryStream("2,\n"u8.ToArray()));
+        Assert.That(await _db.AskAsync(Rows), Is.EqualTo("(1,,) (2,\"\",)"));
     }
 
     private Task<long> LoadAsync(string file, string options = "format csv") =>

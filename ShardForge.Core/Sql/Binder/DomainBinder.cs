@@ -71,7 +71,7 @@ internal sealed class DomainBinder(BindContext plan)
     }
 
     /// <summary>Returns the check for values of a type, or null if the type has no constraints.</summary>
-    private ValueCheck? GetCheck(SqlType type)
+    public ValueCheck? GetCheck(SqlType type)
     {
         if (!type.IsUserDefined)
             return null;

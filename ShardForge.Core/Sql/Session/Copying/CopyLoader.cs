@@ -92,6 +92,7 @@ internal sealed class CopyLoader
                 await run.References!.CompleteAsync(run).ConfigureAwait(false);
         }
 
+        parser.Skipped?.Complete();
         return _count;
     }
 
@@ -109,6 +110,8 @@ internal sealed class CopyLoader
             {
                 if (input.IsComplete)
                     return false;
+                if (parser.Skipped is { } skipped)
+                    await skipped.SendAsync(run.Cancellation).ConfigureAwait(false);
                 await input.FillAsync(run.Cancellation).ConfigureAwait(false);
             }
 

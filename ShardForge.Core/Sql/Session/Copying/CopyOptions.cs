@@ -21,6 +21,13 @@ internal enum CopyHeader
     Match,
 }
 
+internal enum CopyVerbosity
+{
+    Silent,
+    Default,
+    Verbose,
+}
+
 /// <summary>The validated options of one COPY statement, with the defaults of its format.</summary>
 internal sealed class CopyOptions
 {
@@ -31,7 +38,7 @@ internal sealed class CopyOptions
         foreach (OptionItem option in copy.Options)
         {
             if (option.Name is not ("format" or "freeze" or "delimiter" or "null" or "default" or "header" or "quote" or "escape"
-                or "force_quote" or "force_not_null" or "force_null" or "encoding"))
+                or "force_quote" or "force_not_null" or "force_null" or "encoding" or "on_error" or "log_verbosity" or "reject_limit"))
                 throw new SqlException(SqlState.SyntaxError, $"option \"{option.Name}\" not recognized", option.Position);
             if (!_given.TryAdd(option.Name, option))
                 throw new SqlException(SqlState.SyntaxError, "conflicting or redundant options", option.Position);
@@ -60,7 +67,34 @@ internal sealed class CopyOptions
         Null = Encoding.UTF8.GetBytes(GetText("null") ?? (IsCsv ? "" : @"\N"));
         Default = GetText("default") is { } marker ? Encoding.UTF8.GetBytes(marker) : null;
         CheckUnambiguous();
+        SkipsErrors = GetText("on_error")?.ToLowerInvariant() switch
+        {
+            not null when !copy.IsFrom => throw Invalid("COPY ON_ERROR cannot be used with COPY TO").At(_given["on_error"].Position),
+            null or "stop" => false,
+            "ignore" => IsBinary ? throw new SqlException(SqlState.SyntaxError, "only ON_ERROR STOP is allowed in BINARY mode") : true,
+            _ => throw Unrecognized("on_error"),
+        };
+        Verbosity = GetText("log_verbosity")?.ToLowerInvariant() switch
+        {
+            "silent" => CopyVerbosity.Silent,
+            null or "default" => CopyVerbosity.Default,
+            "verbose" => CopyVerbosity.Verbose,
+            _ => throw Unrecognized("log_verbosity"),
+        };
+        RejectLimit = GetText("reject_limit") is { } limit ? SqlTypes.Int8.Format.Parse(limit, EvaluationContext.Default).Integer : null;
+        if (RejectLimit <= 0)
+            throw Invalid($"REJECT_LIMIT ({RejectLimit}) must be greater than zero");
+        if (RejectLimit is not null && !SkipsErrors)
+            throw Invalid("COPY REJECT_LIMIT requires ON_ERROR to be set to IGNORE");
     }
+
+    /// <summary>Whether a row is skipped if a value does not fit the type of its column (<c>on_error ignore</c>).</summary>
+    public bool SkipsErrors { get; }
+
+    /// <summary>How many rows may be skipped, or null for any number.</summary>
+    public long? RejectLimit { get; }
+
+    public CopyVerbosity Verbosity { get; }
 
     public CopyFormat Format { get; }
 
@@ -90,7 +124,7 @@ internal sealed class CopyOptions
     {
         if (!_given.TryGetValue(name, out OptionItem? option))
             return new bool[copied.Count];
-        bool isAll = name == "force_quote" && option.Value == "*";
+        bool isAll = option.Value == "*";
         if (!isAll && option.Values.Count == 0)
             throw Invalid($"argument to option \"{name}\" must be a list of column names").At(option.Position);
         if (option.Values.Except(copied).FirstOrDefault() is not { } missing)
@@ -161,6 +195,9 @@ internal sealed class CopyOptions
             "false" or "off" or "0" => false,
             _ => throw new SqlException(SqlState.SyntaxError, $"{name} requires {expected}"),
         };
+
+    private SqlException Unrecognized(string name) =>
+        Invalid($"COPY {name.ToUpperInvariant()} \"{_given[name].Value}\" not recognized").At(_given[name].Position);
 
     private static SqlException Invalid(string message) => new(SqlState.InvalidParameterValue, message);
 

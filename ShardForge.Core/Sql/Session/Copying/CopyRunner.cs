@@ -87,9 +87,16 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
             {
                 ForcesNull = _options.GetColumns("force_null", names, name => FindColumn(table, name)),
                 ForcesNotNull = _options.GetColumns("force_not_null", names, name => FindColumn(table, name)),
+                LastMarker = FindLastMarker(),
             };
         StatementRun run = session.CreateRun(loader.Plan, script, store, plan.Evaluation, cancellationToken);
         await using ConfiguredAsyncDisposable ending = run.ConfigureAwait(false);
+        if (_options.SkipsErrors)
+        {
+            parser.Skipped = new SkippedRows(
+                _options, Array.ConvertAll(columns, each => plan.Types.Domains.GetCheck(each.DeclaredType)), run, session.Notices);
+        }
+
         await Channel.BeginInputAsync(_options.IsBinary, columns.Length).ConfigureAwait(false);
         try
         {
@@ -100,6 +107,12 @@ internal sealed class CopyRunner(Copy copy, SqlSession session, ScriptRun script
             throw ErrorTranslation.Translate(error)!;
         }
     }
+
+    // Before version 18, psql sends the line that ends the data in a script. Its \copy, which it writes with two spaces, also stops at
+    // such a line in a file. Version 18 sends that line only as a row of a file, and nothing tells the versions apart.
+    private LastCsvMarker FindLastMarker() => session.Settings.Find("application_name") != "psql" ? LastCsvMarker.Row
+        : script.Text.Statements is [{ Text: var text }] && text.StartsWith("COPY  ", StringComparison.Ordinal) ? LastCsvMarker.Ambiguous
+        : LastCsvMarker.End;
 
     private async ValueTask<long> SendAsync(Table? table, CancellationToken cancellationToken)
     {

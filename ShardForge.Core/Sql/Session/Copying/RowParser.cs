@@ -15,6 +15,9 @@ internal abstract class RowParser(string tableName)
     /// <summary>The indexes of the last row's fields that asked for their column's default.</summary>
     public List<int> Defaults { get; } = [];
 
+    /// <summary>Takes the rows with a value that does not fit its column, or is null if such a row fails the load.</summary>
+    public SkippedRows? Skipped { get; set; }
+
     /// <summary>Consumes one row and puts its values at the start of <paramref name="row"/>.</summary>
     /// <returns>False if the buffered input has no complete row.</returns>
     public abstract bool TryRead(CopyInput input, SqlValue[] row);

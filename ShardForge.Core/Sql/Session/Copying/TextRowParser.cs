@@ -7,6 +7,14 @@ using ShardForge.Sql.Types.Formats;
 
 namespace ShardForge.Sql.Session.Copying;
 
+/// <summary>What <c>\.</c> means as the last line of CSV data, if it would be a valid row.</summary>
+internal enum LastCsvMarker
+{
+    Row,
+    End,
+    Ambiguous,
+}
+
 /// <summary>Reads the text and CSV formats of COPY.</summary>
 /// <remarks>A byte order mark at the start of the data is skipped, whereas PostgreSQL treats it as part of the first value.</remarks>
 internal sealed class TextRowParser(string tableName, Column[] columns, CopyOptions options, EvaluationContext context)
@@ -20,25 +28,24 @@ internal sealed class TextRowParser(string tableName, Column[] columns, CopyOpti
     private long _rowCount;
     private bool _hasEnded;
 
+    // Whether the line that was taken last is the marker, and has not been passed on as a row.
+    private bool _isAtMarker;
+
     public required bool[] ForcesNull { get; init; }
 
     public required bool[] ForcesNotNull { get; init; }
 
+    public required LastCsvMarker LastMarker { get; init; }
+
+    private static ReadOnlySpan<byte> Marker => @"\."u8;
+
     public override bool TryRead(CopyInput input, SqlValue[] row)
     {
-        while (!_hasEnded && _lines.TryTake(input, out ReadOnlySpan<byte> line))
+        while (TryTake(input, out ReadOnlySpan<byte> line))
         {
-            bool isFirst = ++_rowCount == 1;
-            bool isHeader = isFirst && options.Header != CopyHeader.None;
-            Line = _rowCount + _lines.QuotedBreakCount;
-            if (isFirst && line.StartsWith(Encoding.UTF8.Preamble))
-                line = line[Encoding.UTF8.Preamble.Length..];
-            _hasEnded = line.SequenceEqual(@"\."u8);
-            if (_hasEnded)
-                break;
-            Read(line, isHeader, row);
+            bool isRow = Read(line, isHeader: _rowCount == 1 && options.Header != CopyHeader.None, row);
             LineOfRow = Line++;
-            if (!isHeader)
+            if (isRow)
                 return true;
         }
 
@@ -47,14 +54,39 @@ internal sealed class TextRowParser(string tableName, Column[] columns, CopyOpti
         return false;
     }
 
-    private void Read(ReadOnlySpan<byte> line, bool isHeader, SqlValue[] row)
+    /// <summary>Takes the next line of data. The marker ends the text format wherever it is, but CSV only as its last line.</summary>
+    private bool TryTake(CopyInput input, out ReadOnlySpan<byte> line)
+    {
+        line = Marker;
+        if (!_isAtMarker)
+        {
+            if (!_lines.TryTake(input, out line))
+                return false;
+            Line = ++_rowCount + _lines.QuotedBreakCount;
+            if (_rowCount == 1 && line.StartsWith(Encoding.UTF8.Preamble))
+                line = line[Encoding.UTF8.Preamble.Length..];
+            _isAtMarker = line.SequenceEqual(Marker);
+            if (!_isAtMarker)
+                return true;
+        }
+
+        _hasEnded = _hasEnded || !options.IsCsv || (input is { IsComplete: true, Bytes.IsEmpty: true } && EndsWithMarker());
+        _isAtMarker = _hasEnded || input is { IsComplete: false, Bytes.IsEmpty: true };
+        return !_isAtMarker;
+    }
+
+    private bool EndsWithMarker() => LastMarker == LastCsvMarker.End || _fields.Count(Marker) != columns.Length
+        || (LastMarker == LastCsvMarker.Ambiguous ? throw BadFormat(@"the last line, \., may be a row or the end of the data",
+            @"Put it in quotes if it is a row. Otherwise remove it from the file, or write COPY instead of \copy in a script.") : false);
+
+    /// <returns>False if the line is the header, or is skipped.</returns>
+    private bool Read(ReadOnlySpan<byte> line, bool isHeader, SqlValue[] row)
     {
         try
         {
             if (isHeader)
                 CheckHeader(line);
-            else
-                ReadFields(line, row);
+            return !isHeader && ReadFields(line, row);
         }
         catch (SqlException error)
         {
@@ -88,7 +120,7 @@ internal sealed class TextRowParser(string tableName, Column[] columns, CopyOpti
         }
     }
 
-    private void ReadFields(ReadOnlySpan<byte> line, SqlValue[] row)
+    private bool ReadFields(ReadOnlySpan<byte> line, SqlValue[] row)
     {
         Defaults.Clear();
         int at = 0;
@@ -99,16 +131,47 @@ internal sealed class TextRowParser(string tableName, Column[] columns, CopyOpti
             ReadOnlySpan<byte> value = _fields.Read(line[at..], out int length);
             ReadOnlySpan<byte> written = line.Slice(at, length);
             at += length + 1;
+            bool isNull = written.SequenceEqual(options.Null) ? !ForcesNotNull[i] : ForcesNull[i] && value.SequenceEqual(options.Null);
             if (options.Default is { } marker && written.SequenceEqual(marker))
+            {
                 AddDefault(i);
-            else if (written.SequenceEqual(options.Null) ? !ForcesNotNull[i] : ForcesNull[i] && value.SequenceEqual(options.Null))
-                row[i] = SqlValue.Null;
-            else
-                row[i] = Parse(columns[i], value);
+            }
+            else if (Skipped is null)
+            {
+                row[i] = isNull ? SqlValue.Null : Parse(columns[i], value);
+            }
+            else if (!TryParse(i, value, isNull, out row[i]))
+            {
+                Skip(line, columns[i], isNull ? null : Show(value));
+                return false;
+            }
         }
 
-        if (at <= line.Length && !line.IsEmpty)
+        return at <= line.Length && !line.IsEmpty ? throw ExtraData() : true;
+    }
+
+    private bool TryParse(int index, ReadOnlySpan<byte> bytes, bool isNull, out SqlValue value)
+    {
+        value = SqlValue.Null;
+        try
+        {
+            value = isNull ? value : Parse(columns[index], bytes);
+        }
+        catch (SqlException error) when (error.Where is not null && SkippedRows.IsOfValue(error))
+        {
+            return false;
+        }
+
+        return Skipped!.FitsDomain(index, value);
+    }
+
+    // A line that is malformed as a whole fails the load, also if one of its values would have it skipped.
+    private void Skip(ReadOnlySpan<byte> line, Column column, string? value)
+    {
+        _ = TextFormat.ReadText(line);
+        if (_fields.Count(line) > columns.Length)
             throw ExtraData();
+        Skipped!.Add(Line, column, value);
     }
 
     private void AddDefault(int index)

@@ -299,7 +299,7 @@ internal sealed class DmlParser(Grammar grammar)
                 string option = _tokens.Accept("quote") ? "force_quote" : _tokens.Accept("not", "null") ? "force_not_null" : "force_null";
                 if (option == "force_null")
                     _tokens.Expect("null");
-                return option == "force_quote" && _tokens.Accept("*")
+                return _tokens.Accept("*")
                     ? new OptionItem(position, option, "*")
                     : new OptionItem(position, option, null) { Values = _tokens.List(_tokens.Name) };
             default:
