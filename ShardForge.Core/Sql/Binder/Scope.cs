@@ -222,6 +222,9 @@ internal sealed class ScopeTable(string name, IReadOnlyList<ScopeColumn> columns
 
     public InsertedRows? Inserted { get; set; }
 
+    /// <summary>For OLD or NEW of RETURNING, the statement's target, whose columns it has in the same order. Otherwise null.</summary>
+    public (ScopeTable Target, bool IsOld)? Version { get; init; }
+
     /// <summary>Whether this is the row that the condition of a policy or trigger is about.</summary>
     public bool IsOfCondition { get; init; }
 

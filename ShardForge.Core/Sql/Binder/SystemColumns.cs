@@ -32,7 +32,8 @@ internal static class SystemColumns
             return null;
         if (plan.Names is not null && name.Parts[^1] != "tableoid")
             throw SqlException.NotSupported($"The system column {name.Parts[^1]} in a stored definition", name.Position);
-        if (names.Table is null)
+        ScopeTable target = names.Version?.Target ?? names;
+        if (target.Table is not { } stored)
         {
             throw SqlException.NotSupported(
                 $"The system column {name.Parts[^1]} of a table with children, or with partitions whose keys differ,", name.Position);
@@ -43,8 +44,8 @@ internal static class SystemColumns
         SlotValue xmin = Read(version, isStored: false);
         if (name.Parts[^1] == "ctid")
         {
-            BoundExpression[] parts = [.. names.Table.PrimaryKey.Columns
-                .Select(key => Read(names.Columns[names.Table.IndexOfColumn(key.ColumnId)], isStored: true)), xmin];
+            BoundExpression[] parts = [.. stored.PrimaryKey.Columns
+                .Select(key => Read(names.Columns[stored.IndexOfColumn(key.ColumnId)], isStored: true)), xmin];
             return new FunctionValue(new ResolvedFunction(s_ctid, [.. parts.Select(static part => part.Type)], SqlTypes.Tid), parts);
         }
 
@@ -55,14 +56,20 @@ internal static class SystemColumns
                 [new ConstantValue(SqlTypes.Oid, SqlValue.From((long)names.RelationOid)), xmin]);
         }
 
-        if (names.Inserted is not { } inserted)
+        if (target.Inserted is not { } inserted)
             throw SqlException.NotSupported("The system column xmax, except in the RETURNING clause of INSERT,", name.Position);
+
+        // The old row, if there is one, has been locked by the transaction that wrote the new one.
+        if (names.Version is { IsOld: true })
+        {
+            return new CaseValue(SqlTypes.Xid, TypeModifier.None, [new NullTestValue(xmin, isNegated: false),
+                new ConstantValue(SqlTypes.Xid, SqlValue.Null), Read(target.Columns[^1], isStored: false)]);
+        }
 
         // Only a row that ON CONFLICT has updated has values in EXCLUDED, and a key column is never NULL.
         ConstantValue zero = new(SqlTypes.Xid, SqlValue.From(0L));
         return inserted.Excluded is not { } excluded ? zero : new CaseValue(SqlTypes.Xid, TypeModifier.None,
-            [new NullTestValue(Read(excluded.Columns[names.Table.IndexOfColumn(names.Table.PrimaryKey.Columns[0].ColumnId)],
-                isStored: true),
+            [new NullTestValue(Read(excluded.Columns[stored.IndexOfColumn(stored.PrimaryKey.Columns[0].ColumnId)], isStored: true),
                 isNegated: false), zero, xmin]);
 
         SlotValue Read(ScopeColumn column, bool isStored) =>
@@ -110,8 +117,8 @@ internal static class SystemColumns
     {
         for (Scope? scope = start; scope is not null; scope = scope.Outer)
         {
-            ScopeTable[] found =
-                [.. scope.Tables.Where(table => Scope.IsMeant(table, name.Parts) && (HasColumn(table) || IsStored(table)))];
+            ScopeTable[] found = [.. scope.Tables.Where(table => Scope.IsMeant(table, name.Parts)
+                && (table.Version is null || name.Parts.Count > 1) && (HasColumn(table) || IsStored(table.Version?.Target ?? table)))];
             if (found is [var only] && !HasColumn(only))
                 return (scope, only);
             if (found.Length > 0)

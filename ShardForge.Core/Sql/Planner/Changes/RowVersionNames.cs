@@ -19,26 +19,27 @@ internal sealed class RowVersionNames(PlanContext plan, ModifyTarget target, Sco
     {
         if (returning is not ReturningVersions versions)
             return new RowVersionNames(plan, target, old: null, @new: null);
-        (ScopeTable? before, ScopeTable? after) = (AddNamed(versions.OldName), AddNamed(versions.NewName));
+        (ScopeTable? before, ScopeTable? after) = (AddNamed(versions.OldName, isOld: true), AddNamed(versions.NewName, isOld: false));
         return new RowVersionNames(plan, target, before ?? AddIfFree("old"), after ?? AddIfFree("new"));
 
-        ScopeTable? AddNamed(string? name) => name is null ? null : scope.FindTable([name]) is null ? Add(name)
+        ScopeTable? AddNamed(string? name, bool isOld) => name is null ? null : scope.FindTable([name]) is null ? Add(name, isOld)
             : throw new SqlException(SqlState.DuplicateAlias, $"table name \"{name}\" specified more than once");
 
         // In a rule or a trigger's function, the names keep their meaning. A variable without the field x cannot be meant by old.x.
         ScopeTable? AddIfFree(string name) => scope.FindOwner([name]) is not null
-            || (IsVariable([name]) && versions.Fields.All(each => each[0] != name || IsVariable(each))) ? null : Add(name);
+            || (IsVariable([name]) && versions.Fields.All(each => each[0] != name || IsVariable(each))) ? null : Add(name, name == "old");
 
         bool IsVariable(string[] name) => plan.Parameters.Variables is { } variables
             && (variables.TryGetValue(name[0], out int number) ? name.Length == 1 || plan.Parameters.Types[number - 1].IsRow
                 : variables.Block?.Find(name, isRequired: false) is not null);
 
-        ScopeTable Add(string name)
+        ScopeTable Add(string name, bool isOld)
         {
             ScopeColumn marker = new(plan.Layout, "", SqlTypes.Boolean, TypeModifier.None) { IsHidden = true };
             scope.Tables.Add(new ScopeTable(name, [.. target.Names.Columns.Select(Copy), marker])
             {
                 RelationOid = target.Names.RelationOid,
+                Version = (target.Names, isOld),
                 IsNullable = true,
                 NeverNull = marker,
             });
