@@ -57,7 +57,7 @@ public sealed class BadLinkTests
         {
             attempts++;
             await transaction.GetAsync("k", token);
-        }, ShardForge.Sql.Catalog.Sessions.SettingsView.OptionsFor(TimeSpan.Zero));
+        }, ShardForge.Sql.Catalog.Sessions.SettingsView.Transactions);
 
         Assert.That(async () => await reading, Throws.InstanceOf<ShardUnavailableException>(), $"seed {cluster.Seed}");
         Assert.That(attempts, Is.EqualTo(1));

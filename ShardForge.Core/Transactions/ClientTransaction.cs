@@ -28,13 +28,14 @@ internal sealed class ClientTransaction
     public const int FenceSlots = 256;
 
     private readonly TransactionContext _context;
-    private readonly TransactionOptions _options;
+    private readonly TimeSpan _timeoutMax;
     private readonly OperationId _id;
     private readonly long _begun;
     private readonly TransactionWrites _writes;
     private readonly TransactionReads _reads;
     private readonly OpenSnapshots.Registration _snapshot;
     private readonly TransactionLocks _locks;
+    private volatile TransactionOptions _options;
     private Timestamp _start, _known, _age;
     private State _state;
     private TransactionRowLocks? _rows;
@@ -59,6 +60,7 @@ internal sealed class ClientTransaction
             snapshot.Extension = options.Timeout - TransactionOptions.TimeoutMax;
         _context = context;
         _options = options;
+        _timeoutMax = options.Timeout;
         _writes = new TransactionWrites(context.Limits);
         _reads = new TransactionReads(options.Isolation == IsolationLevel.Serializable);
         _id = context.NextId();
@@ -122,7 +124,9 @@ internal sealed class ClientTransaction
     public bool IsOld =>
         _options.Timeout > TransactionOptions.TimeoutMax && _context.TimeProvider.GetElapsedTime(_begun) > TransactionOptions.TimeoutMax;
 
-    public TimeSpan TimeLeft => _context.TimeLeft(_options, _begun);
+    /// <remarks>The clock is read before the timeout, which <see cref="Limit"/> relies on.</remarks>
+    public TimeSpan TimeLeft =>
+        _context.TimeProvider.GetElapsedTime(_begun) is var spent && _options.Timeout - spent is { Ticks: > 0 } left ? left : TimeSpan.Zero;
 
     public bool IsOverdue => TimeLeft == TimeSpan.Zero;
 
@@ -154,7 +158,7 @@ internal sealed class ClientTransaction
     /// <summary>The conditions of the commit. A SQL session sets them once, as its last step before the commit.</summary>
     public CommitConditions Conditions { get; set; }
 
-    public bool IsInTime => _context.TimeLeft(_options, _begun) > TimeSpan.Zero;
+    public bool IsInTime => !IsOverdue;
 
     /// <summary>The number of pessimistic locks held.</summary>
     public int LockCount => _locks.Held.Count;
@@ -817,6 +821,18 @@ internal sealed class ClientTransaction
         Lease.ThrowIfEnded();
         if (IsOverdue)
             throw TransactionContext.TimedOut(_options, null);
+    }
+
+    /// <summary>Sets the remaining time, within the timeout with which the transaction began. Null restores that timeout.</summary>
+    /// <remarks>An overdue transaction stays so, because others may have taken its locks. Whoever has found it overdue read the clock
+    /// before the exchange, so the check after the exchange finds it overdue too.</remarks>
+    public void Limit(TimeSpan? left)
+    {
+        TransactionOptions before = _options;
+        TimeSpan? timeout = _context.TimeProvider.GetElapsedTime(_begun) + left;
+        Interlocked.Exchange(ref _options, before with { Timeout = timeout < _timeoutMax ? timeout.Value : _timeoutMax });
+        if (_context.TimeLeft(before, _begun) == TimeSpan.Zero)
+            _options = before;
     }
 
     /// <summary>Ends the transaction and releases its locks. Safe to call after a commit or a second time.</summary>

@@ -1,6 +1,7 @@
 using System.Data.Common;
 using Npgsql;
 using ShardForge.Sql;
+using ShardForge.Tests.Cluster.Chaos;
 using ShardForge.Tests.Sql.SchemaChanges;
 using ShardForge.Tests.Sql.Wire;
 
@@ -64,6 +65,49 @@ public sealed class TransactionTimeoutTests
         Assert.That(await SqlCalls.StateAsync(connection.RunAsync("select pg_sleep(600)")), Is.EqualTo("25P04"));
         connection.Session.Outcome.BeginBatch();
         Assert.That(connection.Session.Outcome.Explain(new OperationCanceledException())!.SqlState, Is.EqualTo("57014"));
+    }
+
+    [TestCase("begin; insert into t values (1); set local transaction_timeout = 0", "done")]
+    [TestCase("begin; lock t; set transaction_timeout = 0; set transaction_timeout = '1h'; insert into t values (1)", "done")]
+    [TestCase("begin; insert into t values (1); reset all", "done")]
+    [TestCase("begin; insert into t values (1); select set_config('transaction_timeout', '0', true)", "done")]
+    [TestCase("begin; insert into t values (1); set local transaction_timeout = '1h'", "25P04")]
+    [TestCase("begin; set local transaction_timeout = '1min'; insert into t values (1); set local transaction_timeout = '1h'", "25P04")]
+    [TestCase("begin; set local transaction_timeout = 0; commit and chain; insert into t values (1)", "25P04")]
+    [TestCase("reset all; begin; insert into t values (1); set local transaction_timeout = '5min'", "25P04")]
+    public async Task Only_zero_stops_the_clock_of_an_open_transaction(string statements, string state)
+    {
+        JumpingTime clock = new();
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false, TimeProvider = clock });
+        await using ShardForgeConnection connection = await node.OpenAsync("create table t (n int); set transaction_timeout = '5min'");
+        foreach (string statement in statements.Split("; "))
+            await connection.RunAsync(statement);
+        clock.JumpMonotonic(TimeSpan.FromMinutes(6));
+        clock.JumpWall(TimeSpan.FromMinutes(6));
+        Assert.That(await SqlCalls.StateAsync(connection.RunAsync("commit")), Is.EqualTo(state));
+    }
+
+    [Test]
+    public async Task A_timeout_that_is_set_after_a_write_frees_the_locks_of_an_idle_transaction()
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
+        await node.RunAsync("create table t (n int); insert into t values (0)");
+        await using ShardForgeConnection idle = await node.OpenAsync("begin; update t set n = 1; select pg_advisory_xact_lock(1)");
+        await SqlCalls.StateAsync(idle.RunAsync("set local transaction_timeout = 200"));
+        await node.RunAsync("select pg_advisory_xact_lock(1); update t set n = n + 2");
+        await SqlCalls.StateAsync(idle.RunAsync("commit"));
+        Assert.That(await node.RunAsync("select n from t"), Is.EqualTo("2"));
+    }
+
+    [TestCase("set application_name = pg_restore", "0")]
+    [TestCase("select set_config('search_path', '', false); set synchronize_seqscans to off", "0")]
+    [TestCase("set statement_timeout = 0; set lock_timeout = 0", "1h")]
+    public async Task Only_the_dump_tools_lose_this_timeout_with_the_others(string setup, string expected)
+    {
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { Durable = false });
+        await using ShardForgeConnection connection = await node.OpenAsync($"set transaction_timeout = '1h'; {setup}");
+        await connection.RunAsync("SET idle_in_transaction_session_timeout = 0");
+        Assert.That(await connection.RunAsync("show transaction_timeout"), Is.EqualTo(expected));
     }
 
     [Test, Category("Slow")]

@@ -179,7 +179,7 @@ internal sealed class AnalyzeRunner(Analyze statement, PlanContext plan, Transac
             }
 
             Table table = plan.GetTable(named.Name);
-            foreach (Table partition in plan.Catalog.TreeOf(table).Skip(1))
+            foreach (Table partition in named.IsOnly ? [] : plan.Catalog.TreeOf(table).Skip(1))
                 yield return (partition,
                     [.. partition.Columns.Where(each => named.Columns.Count == 0 || named.Columns.Contains(each.Name))]);
             yield return (table, named.Columns.Count == 0 ? table.Columns : [.. named.Columns.Select(name =>

@@ -21,18 +21,18 @@ internal static class AsOfSystemTime
             throw new SqlException(SqlState.NoActiveTransaction, "SET TRANSACTION can only be used in transaction blocks");
         bool isAlone = (transaction.Status == TransactionStatus.Idle || transaction.IsImplicit) && script.Text.Statements.Count == 1;
         if (transaction.IsUsed || (statement is Query && !isAlone))
-        {
-            throw new SqlException(SqlState.ActiveTransaction,
-                "AS OF SYSTEM TIME must be in a query that runs alone, or be set before the first query of a transaction");
-        }
+            throw NotAlone();
 
         ClientTransaction past = await BeginAsync(session, moment, script.Cancellation).ConfigureAwait(false);
         if (statement is not SetTransaction)
             transaction.Begin(modes: null, isImplicit: statement is Query);
-        transaction.ReadPast(past);
+        transaction.ReadPast(past, isOfQuery: statement is Query);
         return statement is Query ? await session.RunInTransactionAsync(script, index).ConfigureAwait(false)
             : SessionStatements.Done(statement is SetTransaction ? "SET" : "BEGIN");
     }
+
+    public static SqlException NotAlone() => new(SqlState.ActiveTransaction,
+        "AS OF SYSTEM TIME must be in a query that runs alone, or be set before the first query of a transaction");
 
     /// <summary>Begins a historical transaction. <paramref name="moment"/> is a timestamp, or a negative interval from now.</summary>
     private static async ValueTask<ClientTransaction> BeginAsync(SqlSession session, string moment, CancellationToken cancellationToken)
@@ -51,7 +51,7 @@ internal static class AsOfSystemTime
             : (double)SqlTypes.TimestampTz.Format.Parse(moment, context).Integer - Timestamps.ToMicroseconds(now);
         try
         {
-            TransactionOptions options = session.Settings.View.Transactions with { At = now.AddMicroseconds(microseconds) };
+            TransactionOptions options = SettingsView.Transactions with { At = now.AddMicroseconds(microseconds) };
             return await client.BeginTransactionAsync(options, cancellationToken).ConfigureAwait(false);
         }
         catch (ArgumentOutOfRangeException error)

@@ -19,8 +19,7 @@ namespace ShardForge.Sql.Session;
 /// locks, and so waits as the statement would have in PostgreSQL.</remarks>
 internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, int index)
 {
-    // The attempts of DDL have no time limit of their own, because its duration depends on the table's size.
-    private static readonly TransactionOptions s_definitions = SettingsView.OptionsFor(TimeSpan.Zero) with { MaxAttempts = 100 };
+    private static readonly TransactionOptions s_definitions = SettingsView.Transactions with { MaxAttempts = 100 };
 
     private readonly long _lockClock = session.Engine.Locks.Local.Clock;
     private readonly RestartPoint _before = new(session);
@@ -41,7 +40,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
             StoreClient client = session.Engine.Client;
             _startsAtLastKnown = script is { ComputeParameters: null, Plans.RowChange: { } change }
                 && change.NeedsNoTimestamp(session, script.Parameters) && session.Engine.RecentStart.IsValid(_lockClock);
-            TransactionRetry retry = new(client, client.Context, _job is null ? session.Settings.View.Transactions : s_definitions)
+            TransactionRetry retry = new(client, client.Context, _job is null ? SettingsView.Transactions : s_definitions)
             {
                 StartsAtLastKnown = _startsAtLastKnown,
                 Intent = session.IntentOf(script, index),
@@ -87,6 +86,7 @@ internal sealed class AutocommitStatement(SqlSession session, ScriptRun script, 
         {
             Mode = new(isFresh ? TimestampState.Fresh : TimestampState.Used, _store is null ? RowLocking.Optional : RowLocking.Required),
         };
+        session.Outcome.Clock?.Watch(transaction);
         if (_job is not null)
         {
             store.Schema = new TransactionDdl(session, store, _job);

@@ -1,4 +1,5 @@
 using System.Globalization;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Clients;
 using ShardForge.Sql.Syntax;
@@ -84,6 +85,6 @@ internal static class ExportedSnapshots
         TimeProvider time = client.Context.TimeProvider;
         TimeSpan age = (await client.TakeTimestampAsync(cancellationToken).ConfigureAwait(false)).Time - at.Time;
         long begun = time.GetTimestamp() - (long)(age.TotalSeconds * time.TimestampFrequency);
-        session.Transaction.UseSnapshot(client.BeginAt(at, session.Settings.View.Transactions, begun));
+        session.Transaction.UseSnapshot(client.BeginAt(at, SettingsView.Transactions, begun));
     }
 }

@@ -59,7 +59,7 @@ internal sealed class PreparedStatements
     public ScriptRun Open(SqlSession session, Execute execute, Statement whole, CancellationToken cancellationToken)
     {
         PreparedStatement prepared = Find(execute.Name) ?? throw Missing(execute.Name);
-        if (!prepared.IsFromSql && !prepared.IsPlanned)
+        if (!prepared.IsFromSql && (!prepared.IsPlanned || prepared.Text.Statements is [{ AsOf: not null }]))
             throw SqlException.NotSupported("EXECUTE of a statement that PREPARE would not accept");
         if (execute.Arguments.Count != prepared.ParameterTypes.Count)
         {

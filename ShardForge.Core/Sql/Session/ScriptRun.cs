@@ -148,6 +148,8 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
                     "current transaction is aborted, commands ignored until end of transaction block");
         }
 
+        if (transaction.IsOfPastQuery && IsTopLevel && statement is not (Commit or Rollback))
+            throw AsOfSystemTime.NotAlone();
         if (IsAtEnd)
             Plans.NoteRun();
         bool isAlone = transaction.Status == TransactionStatus.Idle && Text.Statements.Count == 1 && IsFirstOfBatch && IsLastOfBatch;
@@ -193,7 +195,7 @@ internal sealed class ScriptRun(SqlSession session, PreparedText text, Statement
             StatementResult? result = null;
             session.Engine.Client.Context.ThrowIfRejected();
             if (IsTopLevel)
-                session.Clock?.BeginStatement(ends: index is null || Text.Statements[index.Value].Statement is Commit or Rollback);
+                session.Clock.BeginStatement(ends: index is null || Text.Statements[index.Value].Statement is Commit or Rollback);
             if (IsTopLevel)
                 await StatementAdmission.EnterAsync(session, index is null ? null : Text.Statements[index.Value].Statement, Cancellation)
                     .ConfigureAwait(false);

@@ -1,5 +1,6 @@
 using ShardForge.Routing;
 using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Session.Ambient;
 using ShardForge.Sql.Syntax;
@@ -35,6 +36,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         {
             field = value;
             value?.Transaction.Registration.Owner = session.Refresh;
+            session.Outcome.Clock?.Watch(value?.Transaction);
         }
     }
 
@@ -68,6 +70,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     /// </summary>
     public bool ReadsPast { get; private set; }
 
+    /// <summary>Whether that clause was one query's, so that the rest of its batch must not run in this transaction.</summary>
+    public bool IsOfPastQuery { get; private set; }
+
     public SqlIsolationLevel Level { get; private set; } = SqlIsolationLevel.ReadCommitted;
 
     /// <summary>The start time of the transaction, which <c>now()</c> returns.</summary>
@@ -91,6 +96,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
             IsDeferrable = session.Settings.View.IsDeferrableByDefault;
             _restoreSession = session.Remember();
             BegunAt = session.Activity.TransactionAt = client.Context.TimeProvider.GetUtcNow();
+            session.Clock.BeginTransaction();
         }
 
         if (modes is not null)
@@ -139,7 +145,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         {
             long lockClock = session.Engine.Locks.Local.Clock;
             ClientTransaction transaction = await client
-                .BeginTransactionAsync(session.Settings.View.Transactions, cancellationToken, intent).ConfigureAwait(false);
+                .BeginTransactionAsync(SettingsView.Transactions, cancellationToken, intent).ConfigureAwait(false);
             Store = new TransactionStore(transaction, session, lockClock) { Level = Level };
             if (session.Engine.Monitor.HasPeers)
                 session.Engine.RecentStart.Note(lockClock);
@@ -160,7 +166,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         }
 
         ClientTransaction transaction =
-            client.BeginAtLastKnown(session.Settings.View.Transactions, client.Context.TimeProvider.GetTimestamp());
+            client.BeginAtLastKnown(SettingsView.Transactions, client.Context.TimeProvider.GetTimestamp());
         Store = new TransactionStore(transaction, session, lockClock) { Level = Level, Mode = new(TimestampState.LastKnown) };
     }
 
@@ -173,8 +179,9 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
     }
 
     /// <summary>Turns the open transaction, which must be unused, into an AS OF SYSTEM TIME transaction.</summary>
-    public void ReadPast(ClientTransaction past)
+    public void ReadPast(ClientTransaction past, bool isOfQuery)
     {
+        IsOfPastQuery = isOfQuery;
         Store?.Transaction.Rollback();
         Store = new(past, session, lockClock: 0) { Level = SqlIsolationLevel.RepeatableRead, Mode = new(TimestampState.Past) };
         (Level, IsReadOnly, ReadsPast, IsUsed) = (SqlIsolationLevel.RepeatableRead, true, true, true);
@@ -268,6 +275,7 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         {
             if (!isGood)
                 return false;
+            session.Outcome.Clock?.ThrowIfExpired();
             if (Shared is { RefusesCommit: true })
                 throw new SqlException(SqlState.InvalidTransactionTermination, "only its TransactionScope can commit this transaction");
             if (store is not null)
@@ -308,14 +316,14 @@ internal sealed class SessionTransaction(StoreClient client, SqlSession session)
         EndCount++;
         _restoreSession?.Invoke();
         _restoreSession = null;
-        IsUsed = IsReadOnly = IsDeferrable = ReadsPast = false;
+        IsUsed = IsReadOnly = IsDeferrable = ReadsPast = IsOfPastQuery = false;
         Store?.Transaction.Rollback();
         Store = null;
         session.Tally.EndTransaction();
         _savepoints.Clear();
         Status = TransactionStatus.Idle;
         IsImplicit = false;
-        session.Outcome.Clock?.EndTransaction();
+        session.Outcome.Clock?.Dispose();
     }
 
     // ---- savepoints (a name may be reused, and then refers to the latest savepoint)

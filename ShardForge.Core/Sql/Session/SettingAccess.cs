@@ -23,6 +23,12 @@ internal static class SettingAccess
             : SettingParser.NameOf(key == "transaction_read_only" ? transaction.IsReadOnly : transaction.IsDeferrable);
     }
 
+    /// <summary>Whether the client is <c>pg_dump</c> or <c>pg_restore</c>, by its name or by how the former sets up a session.</summary>
+    /// <remarks>They turn off every timeout that they know of. <c>transaction_timeout</c> would be the next one, but PostgreSQL 16, which a
+    /// node claims to be, lacks it. Claiming 17 would make all drivers send the SQL and the catalog queries of that version.</remarks>
+    private static bool IsDumpTool(SessionSettings settings) => settings.Find("application_name") is "pg_dump" or "pg_restore"
+        || (settings.Find("synchronize_seqscans") == "off" && settings.Find("search_path") is "" or "\"\"");
+
     private static bool IsMode(string key) => key is "transaction_isolation" or "transaction_read_only" or "transaction_deferrable";
 
     /// <summary>
@@ -64,6 +70,8 @@ internal static class SettingAccess
         if (!IsMode(key))
         {
             session.Settings.Set(name, values, isLocal);
+            if (key == "idle_in_transaction_session_timeout" && values is ["0"] && IsDumpTool(session.Settings))
+                session.Settings.Set("transaction_timeout", values, isLocal);
             return;
         }
 

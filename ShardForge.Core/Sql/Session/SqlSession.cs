@@ -175,8 +175,8 @@ internal sealed partial class SqlSession(SqlEngine engine) : IPgCatalogSession, 
 
     public BatchOutcome Outcome => field ??= new BatchOutcome(Engine.Client.Context.Stopping);
 
-    /// <summary>What enforces <c>transaction_timeout</c>, or null if the session has never had one.</summary>
-    public TransactionClock? Clock => Outcome.Clock ??= Settings.View.TransactionTimeout > TimeSpan.Zero ? new(this) : null;
+    /// <summary>What enforces <c>transaction_timeout</c>.</summary>
+    public TransactionClock Clock => Outcome.Clock ??= new(this);
 
     /// <summary>The head of the session's list of cached fast-path states, or null if no statement has taken a fast path.</summary>
     public FastPathRun? NewestFastPathRun { get; set; }

@@ -174,8 +174,8 @@ internal sealed class StatementCache(long budgetBytes)
         }
 
         using Interrupts.Scope scope = Interrupts.Watch(cancellationToken);
-        return new(
-            SqlParser.Parse(text, numbers is null ? null : new HashSet<string>(numbers.Keys, StringComparer.OrdinalIgnoreCase)), numbers)
+        HashSet<string>? names = numbers is null ? null : new(numbers.Keys, StringComparer.OrdinalIgnoreCase);
+        return new(SqlParser.Parse(text, names, allowsPast: true), numbers)
         {
             Owner = key is null ? null : (this, key.Value),
         };

@@ -26,12 +26,13 @@ internal static class SqlParser
     /// <param name="parameterNames">The names that are parameters after <c>@</c> or <c>:</c>. The wire protocol passes null, because both
     /// characters have other meanings in PostgreSQL.</param>
     /// <param name="convert">The converter for a text that the catalog stores.</param>
+    /// <param name="allowsPast">Whether the caller obeys AS OF SYSTEM TIME, which is otherwise refused.</param>
     /// <exception cref="SqlException">A statement is invalid, so none is returned: 42601 for a syntax error, 54001 for too deep nesting, or
     /// 0A000 for an unsupported feature.</exception>
     public static IReadOnlyList<ParsedStatement> Parse(
-        string text, IReadOnlySet<string>? parameterNames = null, NodeConverter? convert = null)
+        string text, IReadOnlySet<string>? parameterNames = null, NodeConverter? convert = null, bool allowsPast = false)
     {
-        Grammar grammar = new(text, parameterNames) { Converter = convert };
+        Grammar grammar = new(text, parameterNames) { Converter = convert, AllowsPast = allowsPast };
         IReadOnlyList<ParsedStatement> statements = grammar.Statements.ParseAll();
         grammar.Tokens.Close();
         return statements;

@@ -219,7 +219,12 @@ internal sealed class SessionSettings(DatabaseId database = default)
             _beforeTransaction = _beforeTransaction.ContainsKey(key) ? _beforeTransaction : _beforeTransaction.Add(key, before);
         else
             _beforeTransaction = _beforeTransaction.Remove(key);
+        if (key == "transaction_timeout")
+            OnTransactionTimeout?.Invoke();
     }
+
+    /// <summary>Is called after <c>transaction_timeout</c> has been set or reset, but not after a rollback.</summary>
+    public Action? OnTransactionTimeout { get; set; }
 
     /// <summary>Restores the values that SET LOCAL has overridden.</summary>
     public void EndTransaction()
@@ -309,6 +314,7 @@ internal sealed class SessionSettings(DatabaseId database = default)
     {
         (Values, _beforeTransaction) = (_defaults, _beforeTransaction.Clear());
         Become(Identity);
+        OnTransactionTimeout?.Invoke();
     }
 
     public void Discard()
@@ -432,9 +438,6 @@ internal sealed record SettingsView(
     /// <summary>How long a statement waits for a lock before it looks for a deadlock.</summary>
     public TimeSpan DeadlockTimeout { get; private init; }
 
-    /// <summary>The options for the session's read-write transactions.</summary>
-    public TransactionOptions Transactions { get; private init; } = null!;
-
     public static SettingsView Create(ImmutableSortedDictionary<string, string> values)
     {
         string dateStyle = values["datestyle"];
@@ -479,7 +482,6 @@ internal sealed record SettingsView(
             LogsDisconnections = values["log_disconnections"] == "on",
             LogParameterLengthMax = (int)SettingParser.ToBytes("log_parameter_max_length", values["log_parameter_max_length"]),
             DeadlockTimeout = ParseTime(values, "deadlock_timeout"),
-            Transactions = OptionsFor(ParseTime(values, "transaction_timeout")),
             TransactionTimeout = ParseTime(values, "transaction_timeout"),
             IdleTimeout = ParseTime(values, "idle_session_timeout"),
             IdleInTransactionTimeout = ParseTime(values, "idle_in_transaction_session_timeout"),
@@ -489,12 +491,11 @@ internal sealed record SettingsView(
     private static TimeSpan ParseTime(ImmutableSortedDictionary<string, string> values, string name) =>
         TimeSpan.FromMilliseconds(SettingParser.ToMilliseconds(name, values[name]));
 
-    /// <summary>Returns the options for a SQL transaction. A <paramref name="timeout"/> of zero selects the maximum.</summary>
-    public static TransactionOptions OptionsFor(TimeSpan timeout) => new()
+    /// <summary>The options of a SQL transaction. <c>transaction_timeout</c> shortens its time once it has begun.</summary>
+    public static TransactionOptions Transactions { get; } = new()
     {
         Isolation = IsolationLevel.Serializable,
-        Timeout = timeout > TimeSpan.Zero && timeout < TransactionOptions.PatientTimeoutMax
-            ? timeout : TransactionOptions.PatientTimeoutMax,
+        Timeout = TransactionOptions.PatientTimeoutMax,
         IsPatient = true,
         MaxAttempts = 1_000,
     };

@@ -160,7 +160,7 @@ internal sealed class SharedTransaction(SqlEngine engine, bool isSerializable)
     private async ValueTask<ClientTransaction> BeginAsync(CancellationToken cancellationToken)
     {
         ClientTransaction transaction =
-            await engine.Client.BeginTransactionAsync(SettingsView.OptionsFor(TimeSpan.Zero), cancellationToken).ConfigureAwait(false);
+            await engine.Client.BeginTransactionAsync(SettingsView.Transactions, cancellationToken).ConfigureAwait(false);
         transaction.AllowStaging();
         return transaction;
     }

@@ -124,7 +124,7 @@ internal static class FastPathRunner
             return query.TryRunNow(session, parameters, store: null, room);
         }
 
-        if (FindStore(session) is not { } store || !store.HasCommittedCatalog || session.Clock is { IsSettled: false })
+        if (FindStore(session) is not { } store || !store.HasCommittedCatalog || session.Clock.HasExpired)
             return null;
         List<SqlValue[]>? rows = query.TryRunNow(session, parameters, store, room);
         session.Transaction.IsUsed |= rows is not null;

@@ -93,7 +93,7 @@ internal sealed class BlockBinder(EmbeddedSql sql, BlockRunner runner) : IVariab
     {
         using Interrupts.Scope interrupts = Interrupts.Watch(runner.Context.Cancellation);
         using CatalogDependencies.Scope recording = CatalogDependencies.Record(_lookups);
-        if (sql.Parsed is not { AsOf: null, Statement: Query { With: null, Limit: null, Offset: null, OrderBy: [], Locks: [] } query }
+        if (sql.Parsed is not { Statement: Query { With: null, Limit: null, Offset: null, OrderBy: [], Locks: [] } query }
             || query.Body is not SelectBody { Items: [var item], From: [], Where: null, Having: null, GroupBy: [], IsDistinct: false }
             || item.Value is AllColumns or AllFields)
             return Complete();

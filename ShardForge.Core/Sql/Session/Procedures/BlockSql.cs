@@ -171,8 +171,6 @@ internal sealed class BlockSql
     private async ValueTask<BlockRows> StartAsync(ParsedStatement parsed, EmbeddedSql? sql, Datum[] arguments, RowsUse use)
     {
         _running = (sql?.Source ?? parsed.Text, sql?.IsExpression ?? false, sql is null);
-        if (parsed.AsOf is not null)
-            throw SqlException.NotSupported("AS OF SYSTEM TIME in a routine");
         if (parsed.Statement is not (Query or Insert or Update or Delete or Merge))
             return RequireRows(await RunUtilityAsync(parsed, sql, arguments).ConfigureAwait(false), use);
         if (sql is not null && use == RowsUse.Now && FindRowChange(sql) is { } known

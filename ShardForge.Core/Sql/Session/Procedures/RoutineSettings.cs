@@ -30,7 +30,11 @@ internal static class RoutineSettings
         }
 
         SessionSettings.State entered = settings.Current;
-        return () => settings.Current = clauses.Aggregate(settings.Current, (now, clause) => Restore(now, clause.Name.ToLowerInvariant()));
+        return () =>
+        {
+            settings.Current = clauses.Aggregate(settings.Current, (now, clause) => Restore(now, clause.Name.ToLowerInvariant()));
+            settings.OnTransactionTimeout?.Invoke();
+        };
 
         SessionSettings.State Restore(SessionSettings.State now, string key)
         {

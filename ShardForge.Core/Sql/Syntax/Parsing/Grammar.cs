@@ -30,6 +30,9 @@ internal sealed class Grammar
     /// <summary>Whether the text is an expression stored in the catalog.</summary>
     public bool IsStored { get; init; }
 
+    /// <summary>Whether the caller obeys <see cref="ParsedStatement.AsOf"/>. For any other, AS OF SYSTEM TIME is refused.</summary>
+    public bool AllowsPast { get; init; }
+
     public NodeConverter? Converter { get; init; }
 
     /// <summary>If set, it receives each infix operation, inner ones first.</summary>

@@ -52,7 +52,7 @@ internal sealed class SessionParser(Grammar grammar)
             else if (_tokens.AcceptPhrase("not", "deferrable"))
                 modes = modes with { IsDeferrable = false };
             else if (_grammar.Statements.AcceptAsOf())
-                modes = modes with { IsReadOnly = true };
+                modes = modes with { IsReadOnly = modes.IsReadOnly ?? true };
             else
                 return modes;
             if (_tokens.Accept(",") && !_tokens.IsAny("isolation", "read", "deferrable", "not"))

@@ -27,8 +27,12 @@ internal sealed class StatementParser(Grammar grammar)
             (int before, int start, int first) = (_tokens.EndOfPrevious, _tokens.Current.Start, _tokens.Index);
             _asOf = null;
             Statement statement = Parse();
-            if (_asOf is not null && statement is not (Query or BeginTransaction or SetTransaction { OfSession: false }))
-                throw SqlException.NotSupported("AS OF SYSTEM TIME outside of SELECT, BEGIN and SET TRANSACTION", statement.Position);
+            if (_asOf is not null && !MayReadPast(statement))
+            {
+                throw SqlException.NotSupported(
+                    "AS OF SYSTEM TIME outside of SELECT without INTO, and of a read-only BEGIN or SET TRANSACTION,", statement.Position);
+            }
+
             statements.Add(new ParsedStatement(statement, _tokens.Text[start.._tokens.EndOfPrevious])
             {
                 AsOf = _asOf,
@@ -42,12 +46,17 @@ internal sealed class StatementParser(Grammar grammar)
         }
     }
 
+    private static bool MayReadPast(Statement statement) => statement is Query { Body: not SelectBody { Into: not null } }
+        or BeginTransaction { Modes.IsReadOnly: true } or SetTransaction { OfSession: false, Modes.IsReadOnly: true };
+
     /// <summary>Parses AS OF SYSTEM TIME if it comes next. The clause applies to the whole statement, wherever it appears.</summary>
     public bool AcceptAsOf()
     {
         if (!IsAtAsOf)
             return false;
         int position = _tokens.Position;
+        if (!_grammar.AllowsPast)
+            throw SqlException.NotSupported("AS OF SYSTEM TIME in a routine or in the argument of a function", position);
         _tokens.Expect("as", "of");
         _tokens.Expect("system", "time");
         string moment = _tokens.String();
@@ -170,7 +179,7 @@ internal sealed class StatementParser(Grammar grammar)
         return new Analyze(word.Position, word.Text == "vacuum", options, isAll ? [] : _tokens.List(() =>
         {
             NamedTable table = _grammar.Sources.ParseRelation();
-            return new AnalyzedTable(table.Position, table.Name, _tokens.OptionalNamesInBrackets());
+            return new AnalyzedTable(table.Position, table.Name, _tokens.OptionalNamesInBrackets()) { IsOnly = table.IsOnly };
         }));
     }
 

@@ -123,7 +123,10 @@ internal sealed record Explain(int Position, IReadOnlyList<OptionItem> Options, 
 internal sealed record Analyze(int Position, bool IsVacuum, IReadOnlyList<OptionItem> Options, IReadOnlyList<AnalyzedTable> Tables)
     : Statement(Position);
 
-internal sealed record AnalyzedTable(int Position, ObjectName Name, IReadOnlyList<string> Columns) : SyntaxNode(Position);
+internal sealed record AnalyzedTable(int Position, ObjectName Name, IReadOnlyList<string> Columns) : SyntaxNode(Position)
+{
+    internal bool IsOnly { get; init; }
+}
 
 /// <summary>DO, which runs an anonymous code block.</summary>
 internal sealed record Do(int Position, string Language, string Code) : Statement(Position);

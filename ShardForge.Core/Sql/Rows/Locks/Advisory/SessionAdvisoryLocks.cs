@@ -146,6 +146,13 @@ internal sealed class SessionAdvisoryLocks(IRowsSession session)
             StartTimeoutLocked(transaction);
     }
 
+    /// <summary>Has the timer look at the transaction again, whose deadline has moved.</summary>
+    public void FollowTimeout()
+    {
+        lock (_gate)
+            _timeout?.Change(TimeSpan.Zero, Timeout.InfiniteTimeSpan);
+    }
+
     private void StartTimeoutLocked(ClientTransaction transaction) => _timeout = LastResort.NewTimer(
         session.Engine.Client.Context.TimeProvider, () => OnTimeout(transaction), transaction.TimeLeft + TimeSpan.FromMilliseconds(1));
 
