@@ -35,7 +35,8 @@ public sealed class GoldenFileTests
         using PostgresServer? postgres = PostgresServer.TryStart(file.HasDetails);
         if (postgres is null)
             Assert.Ignore("There is no PostgreSQL on this machine (Debian: the package postgresql).");
-        int version = Path.GetFileName(file.Name) is "VirtualColumns.txt" or "Returning.txt" ? 18
+        int version = Path.GetFileName(file.Name)
+            is "VirtualColumns.txt" or "Returning.txt" or "SetExpression.txt" or "BuiltInNames.txt" ? 18
             : file.Folder is "Security" or "TextSearch" ? 16 : 15;
         if (postgres.Answer($"select current_setting('server_version_num')::int >= {version}0000").EndsWith("\nf", StringComparison.Ordinal))
             Assert.Ignore($"This file has the answers of PostgreSQL {version}. SHARDFORGE_POSTGRES names its folder.");

@@ -44,6 +44,12 @@ internal static class FeatureLevels
     /// </summary>
     public const int Release08 = 9;
 
+    /// <summary>Routines in whose bodies no type or function of a user hides a built-in one, as it does in version 0.7.</summary>
+    public const int BuiltInNamesFirst = Release08;
+
+    /// <summary>Routines with SET EXPRESSION, SET STATISTICS DEFAULT or SET ACCESS METHOD DEFAULT, which 0.7 cannot parse.</summary>
+    public const int NewerAlterTable = Release08;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release08;
 

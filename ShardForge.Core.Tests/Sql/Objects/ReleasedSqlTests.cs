@@ -10,10 +10,8 @@ namespace ShardForge.Tests.Sql.Objects;
 public sealed class ReleasedSqlTests
 {
     [TestCase("select trunc('1.5')", "1")]
-    [TestCase("create domain money as numeric(19, 4); select '1.2345'::money::text", "1.2345")]
     [TestCase("create table t (m text default '1'::money::text); create domain money as int; insert into t default values returning m",
         "$1.00")]
-    [TestCase("create type point as (x int, y int, z int); select ('(1,2,3)'::point).z", "3")]
     [TestCase("select age('2000-01-01') > '20 years'", "t")]
     public async Task A_new_built_in_type_changes_no_statement(string statements, string expected)
     {
@@ -23,6 +21,27 @@ public sealed class ReleasedSqlTests
             answer = await node.RunAsync(statement);
 
         Assert.That(answer, Is.EqualTo(expected));
+    }
+
+    [Test]
+    public async Task A_routine_from_before_the_upgrade_keeps_the_names_of_the_user_until_it_is_replaced()
+    {
+        const string Routines = """
+            create or replace function plain() returns text language sql as $$select '1.25'::money::text$$;
+            create or replace function lines() returns setof text stable language sql as $$select '1.25'::money::text$$;
+            create or replace function block() returns text language plpgsql set work_mem = '8MB'
+                as $$declare m money := '1.25'; begin return m::text || (uuidv7() = md5('own')::uuid); end$$
+            """;
+        const string Calls = "select plain(), l, block(), '1.25'::money::text from lines() l";
+        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(
+            new ShardForgeConfig { Durable = false, InitialFeatureLevel = ShardForge.Metadata.FeatureLevels.BuiltInNamesFirst - 1 });
+        await node.RunAsync("create domain money as numeric(12, 0); create function uuidv7() returns uuid return md5('own')::uuid");
+        await node.RunAsync(Routines);
+        await node.Admin.FinishUpgradeAsync();
+        Assert.That(await node.RunAsync(Calls), Is.EqualTo("1|1|1true|$1.25"));
+
+        await node.RunAsync(Routines);
+        Assert.That(await node.RunAsync(Calls), Is.EqualTo("$1.25|$1.25|$1.25false|$1.25"));
     }
 
     [TestCase("select $1 from t where id = $1::int")]

@@ -6,6 +6,7 @@ using ShardForge.Sql.Rows.Locks;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Binder;
@@ -245,6 +246,12 @@ internal abstract class BindContext
         return name.Schema is { } schema ? [Evaluation.ResolveSchema(schema)] : View is not null ? []
             : isInBody ? [.. Evaluation.SearchPath.Where(static each => each == "information_schema")] : Evaluation.SearchPath;
     }
+
+    public SqlType? FindType(ObjectName name) => Catalog.Types.Find(name, SchemasOf(name), Evaluation.PrefersOwnNames);
+
+    /// <summary>Whether a routine hides a built-in function with the same name and parameters.</summary>
+    public bool ComesFirst(Routine routine) => (Evaluation.PrefersOwnNames && routine.Name == UuidFunctions.Version7)
+        || Evaluation.SearchPath.SkipWhile(schema => schema != routine.Schema).Skip(1).Contains(SystemRelation.PgCatalog);
 
     /// <summary>
     /// Finds the routines with a name. A temporary function must be schema-qualified, so that it cannot shadow another function.

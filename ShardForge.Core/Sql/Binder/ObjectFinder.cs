@@ -62,9 +62,9 @@ internal sealed class ObjectFinder(BindContext plan)
 
     /// <summary>Returns the type that a name means if it has no definition of its own, as the row type of a table has not.</summary>
     public SqlType? FindImplicitType(ObjectKind? kind, ObjectName name) =>
-        kind == ObjectKind.Type && plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is { Definition: null } type ? type : null;
+        kind == ObjectKind.Type && plan.FindType(name) is { Definition: null } type ? type : null;
 
-    private NamedObject? FindType(ObjectName name) => plan.Catalog.Types.Find(name, plan.SchemasOf(name)) switch
+    private NamedObject? FindType(ObjectName name) => plan.FindType(name) switch
     {
         null => null,
         { Definition: { } definition } => NamedObject.Of(definition),

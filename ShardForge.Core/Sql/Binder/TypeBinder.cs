@@ -45,7 +45,7 @@ internal sealed class TypeBinder(BindContext plan)
             Authorization.CheckQualifier(plan, reference.IsOfColumn ? name.Catalog : name.Schema);
         if (reference.IsOfColumn)
             return GetColumn(name).Type;
-        if (plan.Catalog.Types.Find(name, plan.SchemasOf(name)) is not { } type)
+        if (plan.FindType(name) is not { } type)
             return null;
         if (type.IsUserDefined)
             plan.Objects.Add(new UsedObject(type.Oid, type.Schema, type.Name, name.Position));

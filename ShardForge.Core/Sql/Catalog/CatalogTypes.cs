@@ -48,14 +48,18 @@ internal sealed class CatalogTypes(CatalogImage catalog)
         return catalog.Defined.Types.With(changes);
     }
 
-    /// <summary>Resolves a type name. Built-in types take precedence, wherever <c>pg_catalog</c> is in the search path.</summary>
-    public SqlType? Find(ObjectName name, IEnumerable<string> schemas) =>
+    /// <summary>Resolves a type name. Built-in types come first.</summary>
+    /// <remarks>One that <see cref="WasAddedLater"/> yields to a user's type whose schema is listed before <c>pg_catalog</c>, and with
+    /// <paramref name="prefersOwn"/> to any on the path. The others never yield, because stored texts do not qualify them.</remarks>
+    public SqlType? Find(ObjectName name, IReadOnlyList<string> schemas, bool prefersOwn = false) =>
         name.Schema is null or SystemRelation.PgCatalog && SqlTypes.TryGet(name.Name, out SqlType? builtIn)
-        ? (name.Schema is null && YieldsToUserType(name.Name)
-            ? schemas.Select(schema => catalog.Defined.Types.Find(schema, name.Name)).FirstOrDefault(static own => own is not null)
+        ? (name.Schema is null && WasAddedLater(name.Name) && (prefersOwn || schemas.Contains(SystemRelation.PgCatalog))
+            ? schemas.TakeWhile(schema => prefersOwn || schema != SystemRelation.PgCatalog)
+                .Select(schema => catalog.Defined.Types.Find(schema, name.Name)).FirstOrDefault(static own => own is not null)
             : null) ?? builtIn
         : name.Schema == SystemRelation.InformationSchema && BaseOfStandardDomain(name.Name) is { } standard ? standard
-        : (name is { Schema: null, Name: ['p', 'g', '_', ..] } ? schemas.Append(SystemRelation.PgCatalog) : schemas)
+        : (name is { Schema: null, Name: ['p', 'g', '_', ..] } && !schemas.Contains(SystemRelation.PgCatalog)
+            ? prefersOwn ? schemas.Append(SystemRelation.PgCatalog) : schemas.Prepend(SystemRelation.PgCatalog) : schemas)
             .Select(schema => Find(schema, name.Name) ?? (name.Name is ['_', .. var element] ? Find(schema, element)?.Array : null))
             .FirstOrDefault(static found => found is not null);
 
@@ -69,8 +73,8 @@ internal sealed class CatalogTypes(CatalogImage catalog)
         _ => null,
     };
 
-    /// <summary>Whether a released build lacked this built-in type, so that a program may mean its own by that name.</summary>
-    public static bool YieldsToUserType(string name) => name is "money" or "macaddr" or "tid" or "cid" or "point" or "xml"
+    /// <summary>Whether a released build lacked this built-in type, so that stored texts qualify it.</summary>
+    public static bool WasAddedLater(string name) => name is "money" or "macaddr" or "tid" or "cid" or "point" or "xml"
         or "lseg" or "path" or "box" or "polygon" or "line" or "circle" or "macaddr8";
 
     public SqlType? Find(string schema, string name) => catalog.Defined.Types.Find(schema, name)

@@ -50,6 +50,9 @@ internal sealed record Routine(long Id, string Schema, string Name) : SchemaObje
 
     public RoutineBodyKind BodyKind { get; init; }
 
+    /// <summary>False for a routine from before feature level 9; see <see cref="EvaluationContext.PrefersOwnNames"/>.</summary>
+    public bool PrefersBuiltInNames { get; init; }
+
     public Volatility Volatility { get; init; } = Volatility.Volatile;
 
     public bool IsStrict { get; init; }

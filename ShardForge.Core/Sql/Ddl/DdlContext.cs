@@ -99,11 +99,12 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
         string? SchemaAt(Token previous, ObjectName name, Token next) => previous.Is(".") || next.Is(".") ? null
             : previous.Is("collate")
                 ? Catalog.Collations.Find(name, plan.SchemasOf(name)) is { Rules.IsUserDefined: true } own ? own.Schema : null
-            : previous.Is("::") ? Catalog.Types.Find(name, plan.SchemasOf(name)) is { } type
-                && (type.IsUserDefined || CatalogTypes.YieldsToUserType(name.Name)) ? type.Schema : null
+            : previous.Is("::") ? plan.FindType(name) is { } type
+                && (type.IsUserDefined || CatalogTypes.WasAddedLater(name.Name)) ? type.Schema : null
             : !next.Is("(") || (name.Name != UuidFunctions.Version7 && FunctionCatalog.BuiltIn.GetFunctions(name.Name).Count > 0) ? null
-            : plan.FindRoutines(name) is [var first, ..] ? first.Schema
-            : name.Name == UuidFunctions.Version7 ? SystemRelation.PgCatalog : null;
+            : plan.FindRoutines(name) is [var first, ..] && (name.Name != UuidFunctions.Version7 || plan.ComesFirst(first)) ? first.Schema
+            : name.Name == UuidFunctions.Version7 && plan.FindRoutines(name).All(static each => each.Parameters.Count == 0)
+                ? SystemRelation.PgCatalog : null;
     }
 
     /// <summary>Returns the text under which the catalog stores an expression, with qualified names and fixed literals.</summary>

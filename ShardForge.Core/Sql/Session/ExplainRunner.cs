@@ -65,8 +65,8 @@ internal sealed class ExplainRunner
                         _ => throw Wrong(option),
                     };
                     break;
-                case "generic_plan":
-                    throw SqlException.NotSupported("EXPLAIN (GENERIC_PLAN)", option.Position);
+                case "generic_plan" or "memory" or "serialize":
+                    throw SqlException.NotSupported($"EXPLAIN ({option.Name.ToUpperInvariant()})", option.Position);
                 default:
                     throw new SqlException(SqlState.SyntaxError, $"unrecognized EXPLAIN option \"{option.Name}\"", option.Position);
             }

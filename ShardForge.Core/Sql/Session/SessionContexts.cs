@@ -45,6 +45,7 @@ internal sealed class SessionContexts(SqlSession session)
         {
             Frame = routine.Frame,
             IsReferentialAction = routine.IsReferentialAction,
+            PrefersOwnNames = routine.PrefersOwnNames,
             RoutinePath = routine.RoutinePath,
             StatementStart = routine.StatementStart,
             TransactionStart = routine.TransactionStart,

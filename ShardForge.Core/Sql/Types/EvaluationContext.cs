@@ -102,6 +102,9 @@ internal sealed record EvaluationContext
     /// <summary>The same, or the path that the running statement has set. Its own names were resolved before that.</summary>
     public IReadOnlyList<string> CurrentPath => (RoutinePath is null ? Host?.ChangedPath : null) ?? SearchPath;
 
+    /// <summary>Whether a body from before version 0.8 runs, in which a user's <c>money</c> or <c>uuidv7</c> hides the built-in.</summary>
+    public bool PrefersOwnNames { get; init; }
+
     /// <summary>The session's temporary schema, or null if it has none.</summary>
     public string? TemporarySchema { get; init; }
 

@@ -186,7 +186,8 @@ internal sealed class SqlType : IEquatable<SqlType>
     /// <summary>Returns the type's name, schema-qualified unless the schema is in the search path.</summary>
     public string NameIn(EvaluationContext context) => !IsUserDefined ? DisplayName.Replace("\"bit\"", "bit", StringComparison.Ordinal)
         : (ElementDomain ?? Element) is { } element ? element.NameIn(context) + "[]"
-        : (context.SearchPath.Contains(Schema) ? "" : Identifiers.Quote(Schema) + ".") + Identifiers.Quote(Name);
+        : (context.SearchPath.Contains(Schema) && !SqlTypes.TryGet(Name, out _) ? "" : Identifiers.Quote(Schema) + ".")
+            + Identifiers.Quote(Name);
 
     /// <summary>The array type whose elements have this type.</summary>
     public SqlType Array =>

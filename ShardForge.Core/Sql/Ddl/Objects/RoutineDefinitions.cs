@@ -1,4 +1,5 @@
 using System.Globalization;
+using ShardForge.Metadata;
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
@@ -42,6 +43,13 @@ internal sealed class RoutineDefinitions(DdlContext context)
             _ => Build(create),
         };
         CheckLibrary(routine);
+        if (!routine.PrefersBuiltInNames && routine is { Parts: [], BodyKind: RoutineBodyKind.Text } && HasNewerDdl(routine.Body))
+        {
+            await context.Store.Client.Context.Features.RequireAsync(FeatureLevels.NewerAlterTable, context.Cancellation,
+                "Routines with the ALTER TABLE of PostgreSQL 17").ConfigureAwait(false);
+            routine = routine with { PrefersBuiltInNames = true };
+        }
+
         Routine? old = FindSame(context.Catalog, routine);
         if (old is not null)
             CheckReplacement(create.IsReplaced ? old : throw Duplicate(routine), routine);
@@ -66,6 +74,11 @@ internal sealed class RoutineDefinitions(DdlContext context)
         if (routine.Parts.Count == 0 && context.Evaluation.Server!.Session.Settings.Find("check_function_bodies") is not ("off" or "false"))
             CheckBody(after.Catalog.Defined.Routines[routine.Oid], isPolymorphic ? null : inputs, after);
     }
+
+    private static bool HasNewerDdl(string body) => Lexer.Read(body, null, out _) is var tokens
+        && tokens.Zip(tokens.Skip(1), tokens.Skip(2)).Any(static each => each.First.Kind == TokenKind.Keyword
+            && (each.First.Text, each.Second.Text, each.Third.Text)
+                is ("set", "expression", "as") or ("set", "statistics", "default") or ("access", "method", "default"));
 
     private static void CheckLibrary(Routine routine)
     {
@@ -158,6 +171,7 @@ internal sealed class RoutineDefinitions(DdlContext context)
             ReturnsSet = create.Result?.IsSetOf ?? parameters.Exists(static each => each.Mode == ParameterMode.Table),
             Body = create.Body ?? throw Invalid("no function body specified"),
             BodyKind = create.BodyKind,
+            PrefersBuiltInNames = context.Store.Client.Context.Features.IsAgreed(FeatureLevels.BuiltInNamesFirst),
             Parts = isNative ? [new RoutinePart(Routine.LibraryRole, source[0], Oid: 0)] : [],
             Cost = isNative ? 1 : 100,
         };

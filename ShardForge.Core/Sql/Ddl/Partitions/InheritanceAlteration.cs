@@ -116,7 +116,7 @@ internal sealed class InheritanceAlteration(DdlContext context)
                 [add with { Column = PartitionAlteration.WithoutOwnParts(add.Column, changed) }],
             DropColumn drop when heir.Columns.Any(each => each.Name == drop.Column && each.IsInherited) => [action],
             DropConstraint drop when heir.Checks.Any(each => each.Name == drop.Constraint && each.IsInherited) => [action],
-            SetColumnType or RenameColumn or SetColumnDefault or SetColumnNullable or DropExpression
+            SetColumnType or RenameColumn or SetColumnDefault or SetColumnNullable or SetExpression or DropExpression
                 or SetColumnSetting { Setting.Name: "statistics" or "storage" } => [action],
             RenameConstraint rename when parent.Hands(rename.Constraint) => [action],
             ValidateConstraint validate when parent.Hands(validate.Constraint) => [action],

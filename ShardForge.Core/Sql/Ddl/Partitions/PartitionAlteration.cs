@@ -28,7 +28,10 @@ internal sealed class PartitionAlteration(DdlContext context)
             Refuse(FindUnfit(table, action, alter.IsOnly) ?? (alter.IsOnly && partitions.Length > 0 ? FindNotAlone(table, action) : null));
         await _steps.AlterAsync(table, actions).ConfigureAwait(false);
         if (partitions.Length == 0)
+        {
+            await RevalidateReferencesAsync(table, actions).ConfigureAwait(false);
             return;
+        }
 
         Dictionary<long, AlterAction[]> done = new() { [table.Id] = alter.IsOnly ? [.. actions.OfType<DropConstraint>()] : actions };
         Table changed = (await _steps.ReadCatalogAsync().ConfigureAwait(false)).GetTable(table.Id);
@@ -41,8 +44,7 @@ internal sealed class PartitionAlteration(DdlContext context)
             await _steps.AlterAsync(partition, done[partition.Id]).ConfigureAwait(false);
         }
 
-        if (actions.OfType<SetColumnType>().Select(static set => set.Column).ToArray() is [_, ..] converted)
-            await RevalidateReferencesAsync(table, converted).ConfigureAwait(false);
+        await RevalidateReferencesAsync(table, actions).ConfigureAwait(false);
         HashSet<long> known = PartitionSteps.PartsOf(table);
         if (alter.IsOnly)
             await _steps.ReplaceAsync(table.Id, each => WithIncomplete(each, known)).ConfigureAwait(false);
@@ -51,8 +53,15 @@ internal sealed class PartitionAlteration(DdlContext context)
     }
 
     /// <summary>Checks the foreign keys that reference the tree, once all its partitions have the new values of some columns.</summary>
-    private async ValueTask RevalidateReferencesAsync(Table root, string[] columns)
+    private async ValueTask RevalidateReferencesAsync(Table altered, AlterAction[] actions)
     {
+        string[] columns =
+            [.. actions.Select(static each => (each as SetColumnType)?.Column ?? (each as SetExpression)?.Column).OfType<string>()];
+        if (columns.Length == 0)
+            return;
+
+        // A partition can get an expression of its own, and foreign keys may reference the tables above it.
+        Table root = Catalog.LineOf(altered).Last();
         CatalogImage after = await _steps.ReadCatalogAsync().ConfigureAwait(false);
         List<Table> tree = after.TreeOf(after.GetTable(root.Id));
         if (tree.TrueForAll(each => each.StorageId == Catalog.GetTable(each.Id).StorageId))
@@ -169,7 +178,7 @@ internal sealed class PartitionAlteration(DdlContext context)
         AddColumn add => add.IfNotExists && partition.FindColumn(add.Column.Name) >= 0 ? []
             : [add with { Column = WithoutOwnParts(add.Column, changed) }],
         DropColumn drop => partition.FindColumn(drop.Column) >= 0 ? [drop] : [],
-        SetColumnType or RenameColumn or SetColumnDefault or SetColumnNullable or DropExpression
+        SetColumnType or RenameColumn or SetColumnDefault or SetColumnNullable or SetExpression or DropExpression
             or SetColumnSetting { Setting.Name: not "compression" } => [action],
         DropConstraint drop => NamesIn(parent, partition, drop.Constraint).Select(name => drop with { Constraint = name, IfExists = true }),
         AlterConstraint alter => NamesIn(parent, partition, alter.Constraint).Select(name => alter with { Constraint = name }),

@@ -128,6 +128,9 @@ internal sealed class DdlPrivileges(DdlContext context)
                 Authorization.CheckSchemasIn(_evaluation, ExpressionText.Write((part as DefaultConstraint)?.Value
                     ?? (part as CheckConstraint)?.Condition ?? (part as GeneratedConstraint)?.Value ?? ((SetColumnDefault)part).Value!));
                 break;
+            case SetExpression set:
+                Authorization.CheckSchemasIn(_evaluation, ExpressionText.Write(set.Value));
+                break;
             case LikeTable like when FindTable(like.Name) is { } source:
                 Authorization.Check(_evaluation, source, Privileges.Select);
                 break;

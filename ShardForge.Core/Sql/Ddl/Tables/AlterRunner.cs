@@ -82,6 +82,8 @@ internal sealed class AlterRunner(DdlContext context)
                 return Move(table, set);
             case SetColumnType:
                 return await new ColumnTypeChange(context, _change).RunAsync(table, steps.TypeChanges).ConfigureAwait(false);
+            case SetExpression:
+                return await new ExpressionChange(context, _change).RunAsync(table, steps.ExpressionChanges).ConfigureAwait(false);
             case DropExpression drop:
                 return DropGenerated(table, drop);
             case SetTriggerMode or SetRuleMode or SetRowSecurity:

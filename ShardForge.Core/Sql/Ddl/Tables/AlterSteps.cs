@@ -14,8 +14,16 @@ internal sealed class AlterSteps
     public AlterSteps(IReadOnlyList<AlterAction> actions)
     {
         TypeChanges = [.. actions.OfType<SetColumnType>()];
-        foreach (AlterAction action in actions.Where(action => action is not SetColumnType || ReferenceEquals(action, TypeChanges[0])))
+        ExpressionChanges = [.. actions.OfType<SetExpression>()];
+        foreach (AlterAction action in actions.Where(action => action switch
+        {
+            SetColumnType => ReferenceEquals(action, TypeChanges[0]),
+            SetExpression => ReferenceEquals(action, ExpressionChanges[0]),
+            _ => true,
+        }))
+        {
             _steps.Enqueue((action, null), (PassOf(action), IsWritten: true, _count++));
+        }
     }
 
     private enum Pass
@@ -26,6 +34,7 @@ internal sealed class AlterSteps
         /// <summary>USING reads the old row, which still has the columns that the statement drops.</summary>
         DropAfterUsing,
         AddColumn,
+        Expression,
         NotNull,
         UseIndex,
         AddIndex,
@@ -38,6 +47,9 @@ internal sealed class AlterSteps
     /// All ALTER COLUMN TYPE actions. They run as one step, queued under the first of them, so that the table is rewritten only once.
     /// </summary>
     public SetColumnType[] TypeChanges { get; }
+
+    /// <summary>All SET EXPRESSION actions. They are one step too, so that a constraint sees all new values at once.</summary>
+    public SetExpression[] ExpressionChanges { get; }
 
     /// <summary>
     /// Queues a new column's constraints. They run after all columns are added, because they may refer to the other new columns.
@@ -63,6 +75,7 @@ internal sealed class AlterSteps
         SetColumnDefault set => set.Value is null ? Pass.Drop : Pass.Default,
         SetColumnType => Pass.Type,
         AddColumn => Pass.AddColumn,
+        SetExpression => Pass.Expression,
         AddConstraint { Constraint: KeyConstraint key } => key.UsingIndex is null ? Pass.AddIndex : Pass.UseIndex,
         AddIdentity => Pass.Default,
         AddConstraint => Pass.AddConstraint,

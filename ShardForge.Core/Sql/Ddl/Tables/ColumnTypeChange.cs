@@ -76,8 +76,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         TableBuilder.Verify(context, after);
         foreach (string text in after.Statistics.SelectMany(static each => each.Expressions))
             _ = RowExpression.Bind(after, text, isCondition: false);
-        Reference[] references = [.. values.Keys.SelectMany(ordinal => FindReferences(after, columns[ordinal].Id))
-            .DistinctBy(static reference => (reference.Table.Id, reference.Key.Id))];
+        Reference[] references = FindReferences(after, [.. values.Keys.Select(ordinal => columns[ordinal].Id)]);
         if (keepsRows)
             return change.Replace(table, after);
 
@@ -95,17 +94,7 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
         string[] converted = [.. values.Keys.Select(ordinal => columns[ordinal].Name)];
         await change.RebuildAsync(table, after, new RowRewrite(ConvertAsync) { IsRepeatable = isRepeatable, Converted = converted })
             .ConfigureAwait(false);
-
-        // The values may have changed, so the column's foreign keys are validated again. One that references this tree of partitions
-        // is left to PartitionAlteration, because other partitions still have their old values.
-        Table[] above = [.. context.Catalog.LineOf(table).Where(static each => each.IsPartitioned)];
-        foreach ((Table owner, ForeignKey key) in references)
-        {
-            if (key.IsValidated && !Array.Exists(above, each => each.Id == key.ReferencedTable))
-                await change.RevalidateAsync(context.Change.GetCurrent(owner.Id), key).ConfigureAwait(false);
-        }
-
-        return context.Change.GetCurrent(table.Id);
+        return await change.RevalidateAsync(table, references).ConfigureAwait(false);
 
         async ValueTask<SqlValue[]> ConvertAsync(SqlValue[] row, StatementRun _)
         {
@@ -192,14 +181,10 @@ internal sealed class ColumnTypeChange(DdlContext context, TableChange change)
 
     private static bool IsText(SqlType type) => type == SqlTypes.VarChar || type == SqlTypes.Text;
 
-    /// <summary>Returns the foreign keys from or to a column, after checking that they are compatible with its new type.</summary>
-    private Reference[] FindReferences(Table table, int column)
+    /// <summary>Returns the foreign keys from or to some columns, after checking that they are compatible with the new types.</summary>
+    private Reference[] FindReferences(Table table, HashSet<int> columns)
     {
-        Reference[] references =
-        [
-            .. table.ForeignKeys.Where(key => key.Columns.Contains(column)).Select(key => new Reference(table, key)),
-            .. context.Change.GetReferences(table.Id).Where(reference => reference.Key.ReferencedColumns.Contains(column)),
-        ];
+        Reference[] references = change.FindReferences(table, columns);
         foreach ((Table owner, ForeignKey key) in references)
         {
             foreach ((int from, int to) in key.Columns.Zip(key.ReferencedColumns))

@@ -182,8 +182,8 @@ internal sealed class SettingAlterations(DdlContext context)
         return index with { StatisticsTargets = targets };
     }
 
-    public static int ReadTarget(OptionItem setting) =>
-        !int.TryParse(setting.Value, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out int target)
+    public static int ReadTarget(OptionItem setting) => setting.Value == "default" ? -1
+        : !int.TryParse(setting.Value, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out int target)
             ? throw new SqlException(SqlState.SyntaxError, $"syntax error at or near \"{setting.Value}\"", setting.Position)
         : target < -1 ? throw new SqlException(SqlState.InvalidParameterValue, $"statistics target {target} is too low")
         : Math.Min(target, StatisticsTargetMax);

@@ -75,6 +75,29 @@ internal sealed class TableChange(DdlContext context)
     public ValueTask<Table> RevalidateAsync(Table table, ForeignKey key) =>
         RebuildAsync(table with { ForeignKeys = [.. table.ForeignKeys.Where(each => each.Id != key.Id)] }, table);
 
+    /// <summary>Returns the foreign keys from or to some columns of a table.</summary>
+    public Reference[] FindReferences(Table table, HashSet<int> columns) =>
+    [
+        .. table.ForeignKeys.Where(key => columns.Overlaps(key.Columns)).Select(key => new Reference(table, key))
+            .Concat(context.Change.GetReferences(table.Id).Where(reference => columns.Overlaps(reference.Key.ReferencedColumns)))
+            .DistinctBy(static reference => (reference.Table.Id, reference.Key.Id)),
+    ];
+
+    /// <summary>Validates foreign keys again after a rewrite has changed the values of a table, and returns its definition.</summary>
+    /// <remarks>A key that references this tree of partitions is left to <c>PartitionAlteration</c>, because other partitions still have
+    /// their old values.</remarks>
+    public async ValueTask<Table> RevalidateAsync(Table table, Reference[] references)
+    {
+        Table[] above = [.. context.Catalog.LineOf(table).Where(static each => each.IsPartitioned)];
+        foreach ((Table owner, ForeignKey key) in references)
+        {
+            if (key.IsValidated && !Array.Exists(above, each => each.Id == key.ReferencedTable))
+                await RevalidateAsync(context.Change.GetCurrent(owner.Id), key).ConfigureAwait(false);
+        }
+
+        return context.Change.GetCurrent(table.Id);
+    }
+
     // The rows of a partitioned table stay where its key has put them.
     private static Table WithCorrections(Table table, Func<TableIndex, bool> isFilled)
     {

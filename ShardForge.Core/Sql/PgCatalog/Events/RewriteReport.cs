@@ -24,6 +24,7 @@ internal sealed class RewriteReport(DdlOutcome outcome)
 
             int reason = (old.IsUnlogged == table.IsUnlogged ? 0 : PersistenceReason)
                 | (table.Columns.Any(column => old.Columns.All(known => known.Id != column.Id) && IsFilled(column)) ? DefaultReason : 0)
+                | (old.StorageId != table.StorageId && actions.Any(static each => each is SetExpression) ? DefaultReason : 0)
                 | (actions.OfType<SetColumnType>().Any(set => Converts(set, old, table)) ? TypeReason : 0);
             if (reason != 0)
                 yield return (Oids.Of(id), reason);

@@ -6,6 +6,7 @@ using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Planner.Ctes;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
+using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner.Routines;
@@ -54,9 +55,14 @@ internal sealed class InlinedFunctions(PlanContext plan)
 
     private bool Applies(RoutineInstance instance, IReadOnlyList<BoundExpression> arguments) =>
         instance is { Routine.ReturnsSet: true, Result: not { IsPseudo: true, Fields: null } } && IsPlain(instance.Routine)
+        && (plan.Evaluation.PrefersOwnNames != instance.Routine.PrefersBuiltInNames || !MayHideBuiltIns(plan.Catalog))
         && plan is { MayAddSteps: true, ChangesSettings: false, View: not { IsCondition: true } }
         && plan.Evaluation is { Server: not null, SkipsPrivilegeChecks: false, OnlyDescribes: false, Frame: not { Transitions: not null } }
         && arguments.Zip(instance.Inputs).All(static each => each.First.DeclaredType == each.Second && CanRepeat(each.First));
+
+    // An inlined body would resolve such a name as its caller does.
+    private static bool MayHideBuiltIns(CatalogImage catalog) => catalog.Defined.OverloadsOf(UuidFunctions.Version7) is not null
+        || catalog.Defined.Types.Definitions.Any(static each => CatalogTypes.WasAddedLater(each.Name));
 
     private static bool IsPlain(Routine routine) => routine is { IsProcedural: false, Extension: null, Library: null, IsStrict: false }
         and { Volatility: not Volatility.Volatile, IsSecurityDefiner: false, SearchPath: null, Settings: [] };

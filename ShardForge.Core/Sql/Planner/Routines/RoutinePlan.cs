@@ -25,6 +25,8 @@ internal sealed record RoutinePlan(IReadOnlyList<(string Text, StatementPlan? Pl
     /// <summary>Returns the context for the body, with the routine's SECURITY DEFINER user and search path applied.</summary>
     public static EvaluationContext Enter(Routine routine, EvaluationContext context)
     {
+        if (context.PrefersOwnNames == routine.PrefersBuiltInNames)
+            context = context with { PrefersOwnNames = !routine.PrefersBuiltInNames };
         if (routine.IsSecurityDefiner && context.Server?.Catalog.Security is { } security)
             context = context.AsOwner(security.GetOwner(routine.Oid));
         if (routine.SearchPath is { } path)

@@ -5,7 +5,6 @@ using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
 using ShardForge.Sql.Types.Collating;
-using ShardForge.Sql.Types.Functions;
 using ShardForge.Sql.Types.Overloads;
 
 namespace ShardForge.Sql.Planner.Routines;
@@ -72,12 +71,8 @@ internal sealed class RoutineResolver(PlanContext plan, FunctionCall call, Bound
             .SelectMany(schema => schema.Select(Arrange).OfType<Candidate>().OrderBy(static each => (each.IsSpread, each.Routine.Id)))];
 
         // Among equal signatures, the first on the search path hides the others.
-        IReadOnlyList<string> path = plan.SchemasOf(call.Name);
-        string[] earlier = path.Contains("pg_catalog") ? [.. path.TakeWhile(static schema => schema != "pg_catalog")] : [];
         List<SqlFunction> visible = [];
-
-        // Many applications defined uuidv7 themselves before it was built in, and keep calling their own.
-        Show(candidates.Where(candidate => earlier.Contains(candidate.Routine.Schema) || call.Name.Name == UuidFunctions.Version7));
+        Show(candidates.Where(candidate => plan.ComesFirst(candidate.Routine)));
         visible.AddRange([.. builtIn.Where(IsNotHidden)]);
         Show(candidates);
 

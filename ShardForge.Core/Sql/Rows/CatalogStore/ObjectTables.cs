@@ -39,7 +39,7 @@ internal static class ObjectTables
         ("search_path", SqlTypes.Text.Array), ("parallel", SqlTypes.Int2), ("cost", SqlTypes.Float8), ("rows", SqlTypes.Float8),
         ("is_leakproof", SqlTypes.Boolean), ("extension", SqlTypes.Text),
         ("is_procedural", SqlTypes.Boolean), ("settings", ListOf(SqlTypes.Text, SqlTypes.Text)),
-        ("parts", ListOf(SqlTypes.Text, SqlTypes.Text, SqlTypes.Oid)));
+        ("parts", ListOf(SqlTypes.Text, SqlTypes.Text, SqlTypes.Oid)), ("prefers_built_in_names", SqlTypes.Boolean));
 
     public static readonly Table Extensions = Define(42, "extensions");
 
@@ -80,7 +80,8 @@ internal static class ObjectTables
             routine.IsProcedural ? Flag(true) : SqlValue.Null,
             routine.Settings.Count == 0 ? SqlValue.Null : Pack(routine.Settings, static each => [Text(each.Name), Text(each.Value)]),
             routine.Parts.Count == 0 ? SqlValue.Null
-                : Pack(routine.Parts, static each => [Text(each.Role), Text(each.Text), Number(each.Oid)])),
+                : Pack(routine.Parts, static each => [Text(each.Role), Text(each.Text), Number(each.Oid)]),
+            routine.PrefersBuiltInNames ? Flag(true) : SqlValue.Null),
         TextSearchObject item => TextSearchTables.RowOf(item),
         _ => Row(Extensions, defined),
     };
@@ -125,6 +126,7 @@ internal static class ObjectTables
         Settings = row[19].IsNull ? [] : [.. Unpack(row[19], static each => new RoutineSetting(each[0].Text, each[1].Text))
             .Where(static setting => !SessionSettings.WasRemoved(setting.Name))],
         Parts = row[20].IsNull ? [] : Unpack(row[20], static each => new RoutinePart(each[0].Text, each[1].Text, (uint)each[2].Integer)),
+        PrefersBuiltInNames = !row[21].IsNull,
     };
 
     public static StoredEntry RowOfTemporarySchema(string schema, Guid lease) =>

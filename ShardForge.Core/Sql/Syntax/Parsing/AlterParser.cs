@@ -225,6 +225,14 @@ internal sealed class AlterParser(Grammar grammar)
             return ParseType(position, column);
         if (_tokens.Accept("set", "default"))
             return new SetColumnDefault(position, column, _grammar.Expressions.Parse());
+        if (_tokens.Accept("set", "expression"))
+        {
+            _tokens.Expect("as", "(");
+            SetExpression set = new(position, column, _grammar.Expressions.Parse());
+            _tokens.Expect(")");
+            return set;
+        }
+
         if (_tokens.Is("set", "not"))
         {
             _tokens.Take();

@@ -7,7 +7,9 @@ internal static class MissingSyntax
     /// <summary>Names the feature that the unexpected token at an index belongs to, or returns null.</summary>
     public static string? Find(List<Token> tokens, int at) => (WordAt(tokens, at - 1), WordAt(tokens, at), WordAt(tokens, at + 1)) switch
     {
-        (_, "not", "enforced") or ("not" or ")", "enforced", _) => "ENFORCED or NOT ENFORCED",
+        (_, "not", "enforced") or (_, "enforced", _) => "ENFORCED or NOT ENFORCED",
+        (_, "inherit", _) or (_, "no", "inherit") when (WordAt(tokens, at - 3), WordAt(tokens, at - 2)) is ("alter", "constraint") =>
+            "ALTER CONSTRAINT with INHERIT or NO INHERIT",
         (_, "without", "overlaps") => "WITHOUT OVERLAPS",
         ("period", _, ")") when WordAt(tokens, at - 2) == "," => "A foreign key with PERIOD",
         ("null", "no", "inherit") => "NOT NULL NO INHERIT",

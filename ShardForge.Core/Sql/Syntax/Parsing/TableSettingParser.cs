@@ -28,10 +28,10 @@ internal sealed class TableSettingParser(Grammar grammar)
     private SetOptions ParseMove(int position)
     {
         _tokens.Expect("set");
-        if (_tokens.AcceptPhrase("access", "method"))
-            ParseAccessMethod();
-        else
+        if (!_tokens.AcceptPhrase("access", "method"))
             grammar.Constraints.ParseTablespace();
+        else if (!_tokens.Accept("default"))
+            ParseAccessMethod();
         return new SetOptions(position, []);
     }
 

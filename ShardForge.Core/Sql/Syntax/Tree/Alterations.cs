@@ -29,6 +29,9 @@ internal sealed record DropColumn(int Position, string Column, bool IfExists, bo
 internal sealed record SetColumnType(int Position, string Column, TypeReference Type, ObjectName? Collation, Expression? Using)
     : AlterAction(Position);
 
+/// <summary>SET EXPRESSION of a generated column.</summary>
+internal sealed record SetExpression(int Position, string Column, Expression Value) : AlterAction(Position);
+
 /// <summary>SET DEFAULT, or DROP DEFAULT if <paramref name="Value"/> is null.</summary>
 internal sealed record SetColumnDefault(int Position, string Column, Expression? Value) : AlterAction(Position);
 

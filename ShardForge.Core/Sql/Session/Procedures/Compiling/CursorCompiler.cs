@@ -92,6 +92,8 @@ internal sealed class CursorCompiler(ProgramBuilder code)
         for (int i = 0; i < slots.Length; i++)
         {
             int place = i;
+            if (code.Tokens.Peek().Is("=>"))
+                throw SqlException.NotSupported("=> instead of := in the arguments of a cursor");
             if (code.Tokens.Peek().Is(":=") && code.Tokens.Label() is var name && code.Accept(":=")
                 && (place = Array.FindIndex(slots, slot => code.Program.Variables[slot].Name == name)) < 0)
                 throw ProgramBuilder.Syntax($"cursor \"{cursor.Name}\" has no argument named \"{name}\"");

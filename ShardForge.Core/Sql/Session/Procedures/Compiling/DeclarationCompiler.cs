@@ -130,7 +130,10 @@ internal sealed class DeclarationCompiler(ProgramBuilder code)
         List<string> parts = code.ReadName();
         code.Expect("%");
         ObjectName name = new(0, parts.Count > 1 ? parts[^2] : null, parts[^1]) { Catalog = parts.Count > 2 ? parts[^3] : null };
-        if (code.Expect("type", "rowtype") == "rowtype")
+        bool isRow = code.Expect("type", "rowtype") == "rowtype";
+        if (code.Tokens.IsAny("[", "array"))
+            throw SqlException.NotSupported("An array of %TYPE or %ROWTYPE");
+        if (isRow)
             return types => types.OfRow(name);
         if (code.FindVariable(parts) is { } slot)
             return types => types.OfVariable(slot);
