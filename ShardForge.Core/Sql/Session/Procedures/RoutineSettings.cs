@@ -33,7 +33,8 @@ internal static class RoutineSettings
         return () =>
         {
             settings.Current = clauses.Aggregate(settings.Current, (now, clause) => Restore(now, clause.Name.ToLowerInvariant()));
-            settings.OnTransactionTimeout?.Invoke();
+            if (Array.Exists(clauses, static each => each.Name == "transaction_timeout"))
+                settings.OnTransactionTimeout?.Invoke();
         };
 
         SessionSettings.State Restore(SessionSettings.State now, string key)
