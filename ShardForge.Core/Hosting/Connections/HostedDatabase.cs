@@ -53,6 +53,10 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
 
     public Guid? ClusterId => _node?.Node.Metadata.Current?.ClusterId;
 
+    /// <summary>The databases of the strings.</summary>
+    public string[] Databases =>
+        [.. _sources.Select(static each => each.Login.Database ?? DatabaseImage.Alias).Distinct(StringComparer.Ordinal)];
+
     private ILogger Logger => field ??= _loggers.CreateLogger("ShardForge.Hosting");
 
     public ConnectionStringSource AddName(string name, string? database)
@@ -294,6 +298,8 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
         }
         catch (Exception error)
         {
+            if (error is ConfigurationException)
+                LogNotOpened(Logger, error);
             await LoginRefusal.SendAsync(client, error is ObjectDisposedException
                 ? new SqlException(SqlState.CannotConnectNow, "the database system is shutting down")
                 : new SqlException(error is ShardForgeException { IsTransient: false } ? UnusableSettings : SqlState.CannotConnectNow,
@@ -361,7 +367,7 @@ internal sealed partial class HostedDatabase(Func<IConfiguration> configuration,
     private static partial void LogReplaced(ILogger logger, string key, string role, string database);
 
     [LoggerMessage(EventId = 1211, Level = LogLevel.Warning,
-        Message = "The node could not be opened when the host was built. The first connection and the start of the host try again")]
+        Message = "The node could not be opened. The next connection and the start of the host try again")]
     private static partial void LogNotOpened(ILogger logger, Exception error);
 
     [LoggerMessage(EventId = 1212, Level = LogLevel.Error, Message = "The socket of the connection string has failed; retrying")]

@@ -46,19 +46,21 @@ internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
     private readonly ConcurrentDictionary<int, NpgsqlCaller?> _last = new();
     private readonly Lock _gate = new();
     private volatile ActivityListener? _listener;
+    private volatile string[] _hosts = [];
     private int _runningCount;
     private bool _isDisposed;
 
-    /// <summary>The directory of the listener's socket, once it listens.</summary>
-    public string? Host { get; set; }
-
-    /// <summary>The directory of the socket in the host's connection strings, once a client has come through that.</summary>
-    public string? SharedHost { get; set; }
-
-    private bool IsNeeded => (Host ?? SharedHost) is not null && (engine.Ambient.Enlists || WantsAll);
+    private bool IsNeeded => _hosts.Length > 0 && (engine.Ambient.Enlists || WantsAll);
 
     // A command without a term has to replace the connection's last one too.
     private bool WantsAll => engine.Ambient.HasLed || CallTracing.Source.HasListeners();
+
+    /// <summary>Adds the directory of a socket that leads to the node. Several hosts may share a node, as those of a test do.</summary>
+    public void AddHost(string directory)
+    {
+        lock (_gate)
+            _hosts = [.. _hosts.Union([directory], StringComparer.Ordinal)];
+    }
 
     public void ListenIfNeeded()
     {
@@ -119,7 +121,7 @@ internal sealed class NpgsqlCallers(SqlEngine engine) : IDisposable
 
     // The second tag is that of Npgsql before version 10.
     private int? ProcessIdOf(Activity command) =>
-        command.GetTagItem("server.address") is string host && host != Host && host != SharedHost ? null
+        command.GetTagItem("server.address") is string host && Array.IndexOf(_hosts, host) < 0 ? null
         : (command.GetTagItem("db.npgsql.connection_id") ?? command.GetTagItem("db.connection_id")) as int?;
 
     // These two are also called for the activities that another listener has asked for.

@@ -116,7 +116,7 @@ internal sealed class PrivateListener(
         {
             if (_isStopped)
                 throw new ObjectDisposedException("ShardForgeCluster");
-            Callers.SharedHost = host;
+            Callers.AddHost(host);
             _shared.Add(new PostgresListener(CreateContext(admit)));
             return _shared[^1];
         }
@@ -138,7 +138,7 @@ internal sealed class PrivateListener(
 
     private string Listen(ListenerContext context, string directory, int port)
     {
-        Callers.Host = directory;
+        Callers.AddHost(directory);
 
         // The connections must not inherit the ambient state of the request that happened to ask first.
         using (ExecutionContext.SuppressFlow())
