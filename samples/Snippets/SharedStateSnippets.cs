@@ -10,12 +10,10 @@ using ShardForge.Hosting;
 
 namespace ShardForge.Samples;
 
-// snippet: key-context
 public sealed class AppDb(DbContextOptions<AppDb> options) : DbContext(options), IDataProtectionKeyContext
 {
     public DbSet<DataProtectionKey> DataProtectionKeys => Set<DataProtectionKey>();
 }
-// end
 
 internal static class SharedStateSnippets
 {
@@ -25,21 +23,17 @@ internal static class SharedStateSnippets
         builder.AddShardForge("app");
         builder.Services.AddDbContext<AppDb>(options => options.UseNpgsql(builder.Configuration.GetConnectionString("app")));
 
-        builder.Services.AddDataProtection().PersistKeysToDbContext<AppDb>().SetApplicationName("shop");
+        builder.Services.AddShardForgeDataProtection("shop");
         builder.Services.AddSignalR().AddShardForgeBackplane();
         builder.Services.AddShardForgeOutputCache();
         builder.Services.AddShardForgeHybridCache();
         // end
     }
 
-    public static async Task PrepareAsync(WebApplication app, AppDb db)
+    public static void MoveKeys(WebApplicationBuilder builder)
     {
-        // snippet: first-key
-        await db.Database.OpenConnectionAsync();
-        await db.Database.ExecuteSqlRawAsync("select pg_advisory_lock(1)");
-        await db.Database.EnsureCreatedAsync();                 // or MigrateAsync
-        app.Services.GetDataProtector("first key").Protect("");
-        await db.Database.ExecuteSqlRawAsync("select pg_advisory_unlock(1)");
+        // snippet: moved-keys
+        builder.Services.AddShardForgeDataProtection("shop").PersistKeysToDbContext<AppDb>();
         // end
     }
 

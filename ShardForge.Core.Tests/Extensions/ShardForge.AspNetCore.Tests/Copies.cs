@@ -59,7 +59,7 @@ internal sealed class Copies : IDisposable
             {
                 ["HOME"] = home,
                 ["Logging__LogLevel__Default"] = "Error",
-                ["ConnectionStrings__app"] = "Database=app",
+                ["ConnectionStrings__app"] = "Username=app;Database=app",
                 ["ShardForge__NodeId"] = $"n{copy}",
                 ["ShardForge__DataDirectory"] = "data",
                 ["ShardForge__SocketDirectory"] = Path.Combine(_folder.FullName, "socket"),

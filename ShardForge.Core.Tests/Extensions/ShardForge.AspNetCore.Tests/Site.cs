@@ -40,8 +40,6 @@ internal static class Site
         app.MapGet("/set/{key}/{value}", static (string key, string value, HybridCache cache) => cache.SetAsync(key, value));
         app.MapGet("/remove/{key}", static (string key, HybridCache cache) => cache.RemoveAsync(key));
         app.MapGet("/remove-tag/{tag}", static (string tag, HybridCache cache) => cache.RemoveByTagAsync(tag));
-        await using (AsyncServiceScope scope = app.Services.CreateAsyncScope())
-            await SharedStateSnippets.PrepareAsync(app, scope.ServiceProvider.GetRequiredService<AppDb>());
         await app.RunAsync();
     }
 
