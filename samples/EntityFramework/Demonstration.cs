@@ -23,7 +23,6 @@ internal static class Demonstration
                 UseShellExecute = false,
                 RedirectStandardInput = true,
                 RedirectStandardOutput = true,
-                Environment = { ["HOME"] = folder },        // a killed copy leaves its socket in the home directory
             })!)];
         try
         {

@@ -34,8 +34,11 @@ internal static class NotesApi
             DataDirectory = Path.Combine(folder, $"n{number}"),
             StorageNodes = string.Join(", ", ports.Select((port, index) => $"n{index}=127.0.0.1:{port}")),
         });
-        builder.Services.AddDbContext<Notebook>((services, options) => options.UseNpgsql(
-            services.GetRequiredService<ShardForgeCluster>().ConnectionString, npgsql => npgsql.EnableRetryOnFailure()));
+        builder.Configuration["ConnectionStrings:Notes"] = "Username=notes;Database=notebook";
+        builder.Configuration["ShardForge:SocketDirectory"] = Path.Combine(folder, "socket");
+        builder.AddShardForge("Notes");
+        builder.Services.AddDbContext<Notebook>(options => options.UseNpgsql(
+            builder.Configuration.GetConnectionString("Notes"), npgsql => npgsql.EnableRetryOnFailure()));
         await using WebApplication app = builder.Build();
         app.MapGet("/", () => Results.Content(SearchPage, "text/html"));
         app.MapGet("/search", (Notebook db, string words) => db.SearchAsync(words));

@@ -6,18 +6,19 @@ int httpPort = builder.Configuration.GetValue("HttpPort", 8080);
 
 // snippet: aspire
 IResourceBuilder<ShardForgeClusterResource> cluster = builder.AddShardForge("cluster");
+IResourceBuilder<ShardForgeDatabaseResource> database = cluster.AddDatabase("store", databaseName: "shop");
 
 builder.AddDotnetProject("shop", "../Shop/Shop.csproj")
     .WithReplicas(3)
-    .WithReference(cluster, ShardForgeRole.Storage)
+    .WithReference(database, ShardForgeRole.Storage)
     .WithHttpEndpoint(httpPort)
     .WithHttpHealthCheck("/ready")
     .WithShardForgeConsole()
     .WithEnvironment("DOTNET_ENVIRONMENT", "Development");
 
 builder.AddDotnetProject("worker", "../Shop.Worker/Shop.Worker.csproj")
-    .WithReference(cluster)
-    .WaitFor(cluster);
+    .WithReference(database)
+    .WaitFor(database);
 // end
 
 if (builder.Configuration["Data"] is { } data)

@@ -1,13 +1,12 @@
 // A web shop whose copies are its database. docs/aspire.md and docs/deploying.md say how to run several.
 using Microsoft.EntityFrameworkCore;
-using ShardForge;
 using ShardForge.Hosting;
 using ShardForge.Samples.Shop;
 
 WebApplicationBuilder builder = WebApplication.CreateBuilder(args);
 // snippet: shop
-builder.Services.AddShardForge(builder.Configuration);
-builder.Services.AddDbContext<Store>((services, ef) => ef.UseNpgsql(services.GetRequiredService<ShardForgeCluster>().ConnectionString));
+builder.AddShardForge("Store");
+builder.Services.AddDbContext<Store>(ef => ef.UseNpgsql(builder.Configuration.GetConnectionString("Store")));
 builder.Services.AddHealthChecks().AddShardForgeLiveness(tags: ["live"]).AddShardForge(tags: ["ready"]);
 builder.Services.AddShardForgeLeaderService<Invoicing>("invoicing");
 // end

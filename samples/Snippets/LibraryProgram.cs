@@ -1,14 +1,15 @@
 // snippet: ef-program
 using Microsoft.EntityFrameworkCore;
-// end
 using Microsoft.Extensions.Configuration;
+// end
 using Microsoft.Extensions.DependencyInjection;
+// snippet: ef-program
 using Microsoft.Extensions.Hosting;
+// end
 using Npgsql;
 // snippet: ef-program
-using ShardForge;
-// end
 using ShardForge.Hosting;
+// end
 
 namespace ShardForge.Samples;
 
@@ -18,8 +19,13 @@ public static class LibraryProgram
     public static async Task RunAsync()
     {
         // snippet: ef-program
-        await using ShardForgeCluster db = await ShardForgeCluster.OpenAsync(new ShardForgeConfig { DataDirectory = "data" });
-        await using Library library = new(db.ConnectionString);
+        HostApplicationBuilder builder = Host.CreateEmptyApplicationBuilder(settings: null);
+        builder.Configuration["ShardForge:DataDirectory"] = "data";
+        builder.Configuration["ConnectionStrings:Library"] = "Username=library;Database=library";
+        builder.AddShardForge("Library");
+        using IHost host = builder.Build();
+
+        await using Library library = new(builder.Configuration.GetConnectionString("Library")!);
         await library.Database.MigrateAsync();
         library.Books.Add(new Book { Title = "Frankenstein", Year = 1818 });
         await library.SaveChangesAsync();

@@ -1,4 +1,3 @@
-using System.Data.Common;
 using Aspire.Hosting.ApplicationModel;
 using Microsoft.Extensions.DependencyInjection;
 
@@ -62,13 +61,19 @@ public static class ShardForgeBuilderExtensions
     /// <param name="builder">The cluster.</param>
     /// <param name="name">The name of the resource, and of the connection string.</param>
     /// <param name="databaseName">The name in SQL, or null for <paramref name="name"/>.</param>
+    /// <param name="userName">
+    /// The role with which the projects connect, which owns a new database, or <c>postgres</c> for the superuser. Null means a role with
+    /// the name of the database, or the superuser if version 0.7 has created the cluster's data.
+    /// </param>
     /// <returns>The database.</returns>
-    public static IResourceBuilder<ShardForgeDatabaseResource> AddDatabase(
-        this IResourceBuilder<ShardForgeClusterResource> builder, [ResourceName] string name, string? databaseName = null)
+    public static IResourceBuilder<ShardForgeDatabaseResource> AddDatabase(this IResourceBuilder<ShardForgeClusterResource> builder,
+        [ResourceName] string name, string? databaseName = null, string? userName = null)
     {
         ArgumentNullException.ThrowIfNull(builder);
         ArgumentException.ThrowIfNullOrEmpty(name);
-        ShardForgeDatabaseResource database = new(name, databaseName ?? name, builder.Resource);
+        if (userName is not null)
+            ArgumentException.ThrowIfNullOrWhiteSpace(userName);
+        ShardForgeDatabaseResource database = new(name, databaseName ?? name, userName, builder.Resource);
         return builder.ApplicationBuilder.AddRunning(database, "ShardForge database", () => database.DatabaseName).WithIconName("Database");
     }
 
@@ -102,9 +107,8 @@ public static class ShardForgeBuilderExtensions
     {
         ArgumentNullException.ThrowIfNull(builder);
         ArgumentNullException.ThrowIfNull(database);
-        DbConnectionStringBuilder text = new() { ["Database"] = database.Resource.DatabaseName };
         return builder.WithNode(database.Resource.Parent, role).WithReferenceRelationship(database.Resource)
-            .WithEnvironment($"ConnectionStrings__{connectionName ?? database.Resource.Name}", text.ConnectionString);
+            .WithEnvironment($"ConnectionStrings__{connectionName ?? database.Resource.Name}", () => database.Resource.ConnectionString);
     }
 
     /// <summary>Links the dashboard's rows of a project and of its cluster to the web console that the project serves.</summary>
@@ -192,6 +196,12 @@ public static class ShardForgeBuilderExtensions
 
         if (!Directory.Exists(cluster.DataDirectory))
             File.WriteAllText(Path.Combine(Directory.CreateDirectory(cluster.DataDirectory).FullName, ".gitignore"), "*\n");
+
+        // The tables of version 0.7 belong to the superuser, so a new role could not use them.
+        string mark = Path.Combine(cluster.DataDirectory, ".roles");
+        if (Directory.GetDirectories(cluster.DataDirectory).Length == 0)
+            File.WriteAllText(mark, "Each database of this cluster belongs to a role of its own.\n");
+        cluster.HasRoles = File.Exists(mark);
         cluster.Ports = PeerPorts.Assign(cluster.DataDirectory, [.. storage.SelectMany(NodeAnnotation.StorageIdsOf)], port);
     }
 }

@@ -12,6 +12,9 @@ public sealed class ShardForgeClusterResource : Resource
     /// <summary>Gets the full path of the folder that has a directory for each storage node.</summary>
     public string DataDirectory { get; internal set; }
 
+    /// <summary>Whether the databases belong to roles of their own. It is known once the app host starts.</summary>
+    internal bool HasRoles { get; set; }
+
     /// <summary>The port of each storage node, by its id. It is known once the app host starts.</summary>
     internal IReadOnlyDictionary<string, int> Ports { get; set; } = new Dictionary<string, int>(StringComparer.Ordinal);
 }
