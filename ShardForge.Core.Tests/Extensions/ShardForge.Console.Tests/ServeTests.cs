@@ -44,7 +44,7 @@ public sealed class ServeTests
         await File.WriteAllTextAsync(Path.Combine(_folder, "node.json"), """
             { "ShardForge": { "DataDirectory": "data", "ClusterName": "orders", "NodeId": "overridden", "ListenEndPoint": "127.0.0.1:0",
               "ClusterSecret": "only the nodes of this test know it",
-              "ShardDirectories": [], "LogDirectory": "", "Postgres": { "AdministratorPassword": "open sesame" } } }
+              "AdditionalClusterSecrets": [], "LogDirectory": null, "Postgres": { "AdministratorPassword": "open sesame" } } }
             """);
         await using ToolProcess second = new(_folder, $"serve --settings node.json --node-id n1 {FreePorts} --allow-actions");
         await second.WaitUntilReadyAsync();
@@ -110,6 +110,7 @@ public sealed class ServeTests
     [TestCase("serve --data data --tikv 0.0.0.0:2379", 64, "--tikv needs a loopback address")]
     [TestCase("serve --data data --tikv 127.0.0.1:0", 64, "pass --trust-local")]
     [TestCase("serve --data data --settings unlisted.json", 2, "StorageNodes")]
+    [TestCase("serve --data data --node-id= --join=127.0.0.1:7400", 64, "--node-id")]
     [TestCase("demo --data data", 64, "it takes no --data")]
     public async Task A_mistake_is_explained_without_a_stack_trace(string arguments, int code, string message)
     {
@@ -124,6 +125,24 @@ public sealed class ServeTests
         await using ToolProcess tool = new(_folder, arguments.Replace("TAKEN", taken.LocalEndpoint.ToString(), StringComparison.Ordinal));
         Assert.That(await tool.WaitForExitAsync(), Is.EqualTo(code), await tool.Error);
         Assert.That(await tool.Error, Does.Contain(message).And.Not.Contain("at Microsoft.").And.Not.Contain("at ShardForge.Cli"));
+    }
+
+    [TestCase("Join", "\"\"")]
+    [TestCase("Join", "[]")]
+    [TestCase("Members", "\"\"")]
+    [TestCase("LogDirectory", "\"\"")]
+    [TestCase("ShardDirectories", "\"\"")]
+    [TestCase("ListenEndPoint", "\"\"")]
+    [TestCase("ColdStorage", "\"\"")]
+    [TestCase("BackupStores", "\"\"")]
+    [TestCase("Labels", "\"\"")]
+    public async Task An_empty_setting_is_refused_as_in_a_host(string setting, string value)
+    {
+        await File.WriteAllTextAsync(Path.Combine(_folder, "node.json"), $$"""{ "ShardForge": { "{{setting}}": {{value}} } }""");
+        await using ToolProcess tool = new(_folder, $"serve --data data --settings node.json {FreePorts}");
+        Assert.That(await tool.WaitForExitAsync(), Is.EqualTo(2), await tool.Error);
+        Assert.That(await tool.Error, Does.Contain(setting));
+        Assert.That(Directory.Exists(Path.Combine(_folder, "data")), Is.False);
     }
 
     [Test]

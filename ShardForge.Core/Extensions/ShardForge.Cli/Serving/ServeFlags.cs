@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.Net;
 using Microsoft.Extensions.Configuration;
+using ShardForge.Backup;
 using ShardForge.Cli.Commands;
 using ShardForge.Hosting;
 using ShardForge.Sql;
@@ -12,9 +13,6 @@ namespace ShardForge.Cli.Serving;
 internal sealed class ServeFlags
 {
     private const string Section = ShardForgeConfigurationExtensions.DefaultSection;
-
-    private static readonly string[] s_protections =
-        ["Secret", "Passphrase", "Password", "File", "Encryption", "PeerTls", "StorageNodes"];
 
     private readonly Option<string?> _file = Text("--settings", "file", $"A JSON file with a section {Section}, as in appsettings.json.");
     private readonly Option<IPEndPoint?> _postgres =
@@ -59,7 +57,7 @@ internal sealed class ServeFlags
             flags[TiKvServer.TrustLocalKey] = bool.TrueString;
         ConfigurationBuilder sources = new();
         if (session.Get(_file) is { } file)
-            Add(ReadFile(file).AsEnumerable().Select(static it => it.Value is "" && IsEmptyNone(it.Key) ? new(it.Key, null) : it));
+            Add(ReadFile(file).AsEnumerable().Select(static it => it.Value is "" && IsSecrets(it.Key) ? new(it.Key, null) : it));
         Add(new ConfigurationBuilder().AddEnvironmentVariables().Build().AsEnumerable());
         return sources.AddInMemoryCollection(flags).Build();
 
@@ -68,9 +66,11 @@ internal sealed class ServeFlags
             settings.Where(each => !flags.Keys.Any(flag => each.Key.StartsWith($"{flag}:", StringComparison.OrdinalIgnoreCase))));
     }
 
-    // In the file, an empty string or array is the same as no value, unless the node would then run without a protection or its peers.
-    private static bool IsEmptyNone(string key) => !ConfigurationPath.GetSectionKey(key).All(char.IsAsciiDigit)
-        && !Array.Exists(s_protections, end => key.EndsWith(end, StringComparison.OrdinalIgnoreCase));
+    // A host takes an empty array of secrets only from JSON, and cannot see where this copy came from. All other values go to its reader
+    // as they are, which refuses the empty ones.
+    private static bool IsSecrets(string key) =>
+        key.EndsWith($":{nameof(ShardForgeConfig.AdditionalClusterSecrets)}", StringComparison.OrdinalIgnoreCase)
+        || key.EndsWith($":{nameof(EncryptionOptions.EarlierPassphrases)}", StringComparison.OrdinalIgnoreCase);
 
     /// <exception cref="ConfigurationException">A setting is unknown or invalid.</exception>
     public ShardForgeConfig ReadConfig(Session session, IConfiguration settings)
