@@ -1,3 +1,5 @@
+using ShardForge.Network;
+
 namespace ShardForge.Backup;
 
 /// <summary>
@@ -44,6 +46,9 @@ public sealed record BackupStoreOptions
         : Folder is not null && !Path.IsPathFullyQualified(Folder) ? $"has the folder '{Folder}', which is not a full path"
         : Passphrase is not null && Encryption is not null ? "has both Passphrase and Encryption"
         : Passphrase is "" ? "has an empty Passphrase"
+        : SecretStrength.IsPlaceholder(Passphrase) || Encryption?.IsPlaceholder == true
+            ? $"has a passphrase that {SecretStrength.PlaceholderFault}. Give it a new one, and after the start run `shardforge backup now "
+                + "--full`. The older backups still restore with the old one"
         : Passphrase is not null || Encryption is not null ? (Unencrypted ? "has a key, and Unencrypted too" : null)
         : isNodeEncrypted && !Unencrypted ? "would get the data of this encrypted node as plain text. Give it a Passphrase, and after the "
             + "start run `shardforge backup now`, which an archive needs to continue. Or set its Unencrypted to true" : null;

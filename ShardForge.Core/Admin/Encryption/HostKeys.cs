@@ -2,6 +2,7 @@ using System.Security.Cryptography;
 using Microsoft.Extensions.Logging;
 using ShardForge.Backup;
 using ShardForge.Common;
+using ShardForge.Network;
 
 namespace ShardForge.Admin.Encryption;
 
@@ -15,11 +16,20 @@ internal sealed partial class HostKeys(EncryptionOptions options, ILogger? logge
 
     private readonly IKeyWrapper[] _wrappers = options.CreateWrappers();
 
+    // Whether the directory depends on the present key already. Only then may that key be a placeholder.
+    private volatile bool _isInUse;
+
     /// <summary>Wraps a data key with the present key, and proves that it can be unwrapped again before any file depends on that.</summary>
-    /// <exception cref="ConfigurationException">The key does not unwrap what it has wrapped.</exception>
+    /// <exception cref="ConfigurationException">The key is a new placeholder, or does not unwrap what it has wrapped.</exception>
     /// <exception cref="IOException">The key service is down, and the caller does not wait.</exception>
     public async Task<KeyFile.Entry> WrapAsync(DataKey key, bool waits, CancellationToken cancellationToken)
     {
+        if (!_isInUse && SecretStrength.IsPlaceholder(options.Passphrase))
+        {
+            throw new ConfigurationException("Encryption", $"Encryption:Passphrase {SecretStrength.PlaceholderFault}. Make one with "
+                + "`openssl rand -base64 32`. Nothing was changed.");
+        }
+
         IKeyWrapper wrapper = _wrappers[0];
         byte[]? wrapped = await CallAsync(wrapper, token => wrapper.WrapAsync(key.Secret.ToArray(), token), waits, cancellationToken)
             .ConfigureAwait(false);
@@ -41,8 +51,11 @@ internal sealed partial class HostKeys(EncryptionOptions options, ILogger? logge
             bool isNamed = wrapper.KeyName == entry.WrappedBy;
             try
             {
-                if (await TryUnwrapAsync(wrapper, entry, isNamed, cancellationToken).ConfigureAwait(false) is { } key)
-                    return (key, isNamed && ReferenceEquals(wrapper, _wrappers[0]));
+                if (await TryUnwrapAsync(wrapper, entry, isNamed, cancellationToken).ConfigureAwait(false) is not { } key)
+                    continue;
+                bool isPresent = isNamed && ReferenceEquals(wrapper, _wrappers[0]);
+                _isInUse |= isPresent;
+                return (key, isPresent);
             }
             catch (IOException error) when (!isNamed)
             {

@@ -1,4 +1,5 @@
 using ShardForge.Metadata;
+using ShardForge.Network;
 using ShardForge.Transactions;
 
 namespace ShardForge.Backup.Produce;
@@ -17,13 +18,19 @@ internal sealed record BackupSource(string Cluster, string PartitionRule, int Sh
             status.Shards.Count);
 
     /// <summary>Refuses to write encrypted data as plain text, unless the caller has asked for that by name.</summary>
-    /// <exception cref="ConfigurationException">The key is missing, or contradicts <paramref name="unencrypted"/>.</exception>
+    /// <exception cref="ConfigurationException">The key is missing, a placeholder, or not wanted.</exception>
     public void CheckEncryption(BackupEncryption? encryption, bool unencrypted)
     {
         if (encryption is not null && unencrypted)
         {
             throw new ConfigurationException("Unencrypted",
                 "Both a passphrase or key and Unencrypted (--unencrypted) are given. Leave one out. Nothing was written.");
+        }
+
+        if (encryption is { IsPlaceholder: true })
+        {
+            throw new ConfigurationException("Encryption", $"The passphrase {SecretStrength.PlaceholderFault}. Nothing was written. If "
+                + "the chain has it already, take a full backup with a new one. The older backups still restore with the old one.");
         }
 
         if (encryption is null && !unencrypted && IsEncrypted)

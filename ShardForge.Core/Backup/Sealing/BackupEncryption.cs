@@ -1,4 +1,5 @@
 using ShardForge.Backup.Sealing;
+using ShardForge.Network;
 
 namespace ShardForge.Backup;
 
@@ -13,12 +14,16 @@ public sealed class BackupEncryption
 
     internal IKeyWrapper Wrapper { get; }
 
+    /// <summary>Whether the passphrase is a placeholder, which may only read what it has encrypted before.</summary>
+    internal bool IsPlaceholder => SecretStrength.IsPlaceholder((Wrapper as PassphraseWrapper)?.Passphrase);
+
     /// <summary>The passphrase, to be sent to a node that encrypts. It must travel only over the local pipe or TLS.</summary>
     internal string PassphraseToSend => (Wrapper as PassphraseWrapper)?.Passphrase
         ?? throw new NotSupportedException("A key service of this process cannot be used by a node. Nothing was done.");
 
     /// <summary>Encrypts with a passphrase. Without the passphrase, the backup cannot be restored.</summary>
-    /// <param name="passphrase">Any non-empty text. Choose a long one, because anyone who has the files can guess offline.</param>
+    /// <param name="passphrase">Any non-empty text. Choose a long one, because anyone who has the files can guess offline. A
+    /// placeholder such as <c>${PASSPHRASE}</c> restores, but is refused for a new backup or archive.</param>
     public static BackupEncryption FromPassphrase(string passphrase)
     {
         ArgumentException.ThrowIfNullOrEmpty(passphrase);

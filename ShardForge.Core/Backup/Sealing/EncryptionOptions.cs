@@ -12,7 +12,10 @@ namespace ShardForge.Backup;
 /// </code></example>
 public sealed record EncryptionOptions
 {
-    /// <summary>Any non-empty text. Choose a long one, because anyone who has the files can guess offline.</summary>
+    /// <summary>
+    /// Any non-empty text. Choose a long one, because anyone who has the files can guess offline. A placeholder such as
+    /// <c>${PASSPHRASE}</c> is refused, unless the directory is already encrypted with it.
+    /// </summary>
     public string? Passphrase { get; init; }
 
     /// <summary>A key of your key management service (KMS). It is called only when the node starts, and when a purge begins.</summary>

@@ -1,4 +1,5 @@
 using System.Net;
+using ShardForge.Network;
 
 namespace ShardForge.Node.Monitoring;
 
@@ -12,6 +13,12 @@ internal static class SecurityAdvice
         {
             yield return $"Set Postgres:RequireTls on node {node}: its PostgreSQL port {clients} is open beyond loopback, and accepts "
                 + "clients without TLS.";
+        }
+
+        if (SecretStrength.IsPlaceholder(config.Encryption?.Passphrase))
+        {
+            yield return $"Change Encryption:Passphrase on node {node}: it {SecretStrength.PlaceholderFault}. Set a new one, put the old "
+                + "one into EarlierPassphrases for one start, and then run `shardforge purge`.";
         }
 
         if (config is { PeerTls: not null, AllowPeersWithoutTls: true })

@@ -2,6 +2,7 @@ using System.Net;
 using System.Net.Sockets;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
+using ShardForge.Network;
 
 namespace ShardForge.Sql;
 
@@ -116,6 +117,8 @@ public sealed record PostgresListenerOptions
         Require(StopTimeout >= TimeSpan.Zero && StopTimeout <= TimeSpan.FromHours(1), nameof(StopTimeout),
             $"is {StopTimeout}; it has to be between zero and an hour");
         Require(AdministratorPassword is null or { Length: > 0 }, nameof(AdministratorPassword), "is empty; leave it null for none");
+        Require(!SecretStrength.IsPlaceholder(AdministratorPassword), nameof(AdministratorPassword),
+            $"{SecretStrength.PlaceholderFault}. Make a password with `openssl rand -base64 32`");
         Require(SuperuserReservedConnections is >= 0 and <= 1_000, nameof(SuperuserReservedConnections),
             $"is {SuperuserReservedConnections}; it must be from 0 to 1,000");
         ValidateCertificate();
