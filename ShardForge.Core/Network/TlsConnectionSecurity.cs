@@ -119,12 +119,14 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
         }
     }
 
+    // Neither side resumes a session. The runtime may skip the callback for one, and the trust may have ended since its handshake.
     private SslClientAuthenticationOptions ClientOptions(RemoteCertificateValidationCallback check)
     {
         X509Certificate2 own = options.Certificate();
         return new()
         {
             TargetHost = TargetName,
+            AllowTlsResume = false,
             ClientCertificates = [own],
             // Send the certificate even if the server's list of authorities omits its issuer. The server decides whether to trust it.
             LocalCertificateSelectionCallback = (_, _, _, _, _) => own,
@@ -138,6 +140,7 @@ internal sealed class TlsConnectionSecurity(PeerTlsOptions options, TimeProvider
     {
         ServerCertificate = options.Certificate(),
         ClientCertificateRequired = true,
+        AllowTlsResume = false,
         ApplicationProtocols = s_protocols,
         CertificateRevocationCheckMode = X509RevocationMode.NoCheck,
         RemoteCertificateValidationCallback = check,
