@@ -72,9 +72,13 @@ internal static partial class DirectoryPlace
     }
 
     /// <summary>Whether two paths lead to one directory, as through a link or a bind mount.</summary>
-    /// <remarks>A volume snapshot has its original's inodes, on another device.</remarks>
+    /// <remarks>
+    /// A volume snapshot has its original's inodes, on another device. Outside Linux only the creation time is known, which a snapshot
+    /// keeps, so only the names count.
+    /// </remarks>
     public static bool AreSame(IFileSystem files, string path, string other) => path == other || (files.IsPhysical()
-        && (NameOf(path) == NameOf(other) || (Examine(path) is { Identity.Length: > 0 } own && own == Examine(other))));
+        && (NameOf(path) == NameOf(other)
+            || (OperatingSystem.IsLinux() && Examine(path) is { Identity.Length: > 0 } own && own == Examine(other))));
 
     private static string NameOf(string path) =>
         OperatingSystem.IsWindows() ? PipeAddress.Resolve(path).ToUpperInvariant() : PipeAddress.Resolve(path);

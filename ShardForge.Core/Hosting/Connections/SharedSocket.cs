@@ -158,9 +158,10 @@ internal sealed class SharedSocket : IDisposable
         {
             return listener.Accept();
         }
-        catch (SocketException error) when (error.SocketErrorCode is SocketError.WouldBlock or SocketError.ConnectionAborted)
+        catch (SocketException error) when (error.SocketErrorCode
+            is SocketError.WouldBlock or SocketError.ConnectionAborted or SocketError.ConnectionReset)
         {
-            // Another copy was faster.
+            // Another copy was faster, or the client has gone.
             return null;
         }
     }
@@ -232,6 +233,10 @@ internal sealed class SharedSocket : IDisposable
         // The directory cannot be removed any more, so nobody can have put another one in its place since.
         PrivateSocketDirectory.Claim(_directory);
         Socket listener = OtherInboxes.Select(AskForListener).FirstOrDefault(static found => found is not null) ?? Listen(_path);
+
+        // macOS does not tell .NET that a socket from another process listens, and Accept would refuse it.
+        if (!OperatingSystem.IsLinux())
+            listener.Listen(Backlog);
         Close(_listener);
         (_listener, _boundAt, listener.Blocking) = (listener, File.GetLastWriteTimeUtc(_path), false);
         if (File.Exists(_inboxPath))

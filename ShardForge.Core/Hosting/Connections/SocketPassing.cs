@@ -76,9 +76,9 @@ internal static unsafe partial class SocketPassing
         if (OperatingSystem.IsWindows())
         {
             byte[] bytes = new byte[1 + ProtocolInformationBytes];
-            int count = channel.Receive(bytes);
+            int count = channel.Receive(bytes, SocketFlags.None, out _);       // a sender that was killed resets the channel
             if (count == bytes.Length)
-                passed = new Socket(new SocketInformation { ProtocolInformation = bytes[1..] });
+                passed = OpenOnWindows(bytes.AsSpan(1));
             return count > 0;
         }
 
@@ -96,6 +96,20 @@ internal static unsafe partial class SocketPassing
         return true;
     }
 
+    // The constructor that takes a SocketInformation refuses every family but IPv4 and IPv6.
+    private static Socket OpenOnWindows(ReadOnlySpan<byte> information)
+    {
+        const int FromInformation = -1;
+        const uint Overlapped = 1, Inherited = 1;
+        nint opened = OpenSocket(FromInformation, FromInformation, FromInformation, information, group: 0, Overlapped);
+        if (opened == -1)
+            throw new SocketException(Marshal.GetLastPInvokeError());
+
+        // A child process would keep the socket open. WSA_FLAG_NO_HANDLE_INHERIT has no effect on a duplicate.
+        _ = SetHandleFlags(opened, Inherited, flags: 0);
+        return new Socket(new SafeSocketHandle(opened, ownsHandle: true));
+    }
+
     [LibraryImport("libc", EntryPoint = "sendmsg", SetLastError = true)]
     private static partial nint SendMessage(int socket, Message* message, int flags);
 
@@ -107,6 +121,12 @@ internal static unsafe partial class SocketPassing
 
     [LibraryImport("ws2_32", EntryPoint = "WSADuplicateSocketW", SetLastError = true)]
     private static partial int DuplicateSocket(SafeHandle socket, int process, Span<byte> information);
+
+    [LibraryImport("ws2_32", EntryPoint = "WSASocketW", SetLastError = true)]
+    private static partial nint OpenSocket(int family, int type, int protocol, ReadOnlySpan<byte> information, uint group, uint flags);
+
+    [LibraryImport("kernel32", EntryPoint = "SetHandleInformation")]
+    private static partial int SetHandleFlags(nint handle, uint mask, uint flags);
 
     /// <summary><c>struct iovec</c>.</summary>
     [StructLayout(LayoutKind.Sequential)]
