@@ -2,6 +2,9 @@ using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Admin;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
+using ShardForge.Metadata.Settings;
+using ShardForge.Node.Monitoring;
+using ShardForge.Testing;
 using ShardForge.Tests.Cluster;
 using ShardForge.Tests.Cluster.Chaos;
 
@@ -35,6 +38,82 @@ public sealed class UpgradeFinishTests
         ClusterOverview after = await node.Admin.GetStatusAsync();
         Assert.That(after.FeatureLevel, Is.EqualTo(FeatureLevels.Supported));
         Assert.That(after.Recommendations, Is.Empty);
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task The_week_survives_a_restart_and_begins_again_after_a_rollback()
+    {
+        JumpingTime time = new();
+        using TempFolder data = new();
+        ShardForgeConfig config =
+            new() { DataDirectory = data, ShardCount = 1, InitialFeatureLevel = FeatureLevels.Release07, TimeProvider = time };
+        DateTimeOffset first = await RunAsync();
+        time.JumpWall(TimeSpan.FromDays(6));
+        Assert.That(await RunAsync(), Is.EqualTo(first));
+
+        await (await ShardForgeCluster.OpenAsync(config with { SupportedFeatureLevel = FeatureLevels.Release07 })).DisposeAsync();
+        time.JumpWall(TimeSpan.FromDays(2));
+        Assert.That(await RunAsync(), Is.GreaterThanOrEqualTo(first.AddDays(8)));
+
+        time.JumpWall(TimeSpan.FromDays(7));
+        await using ShardForgeCluster last = await ShardForgeCluster.OpenAsync(config);
+        await TestData.UntilAsync(() => last.GetStatus().FeatureLevel == FeatureLevels.Supported, "the finish");
+
+        async Task<DateTimeOffset> RunAsync()
+        {
+            await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(config);
+            DateTimeOffset since = await WaitForWeekAsync(node);
+            Assert.That(node.GetStatus().FeatureLevel, Is.EqualTo(FeatureLevels.Release07));
+            Assert.That(node.GetStatus().Recommendations, Has.One.Contains($"by itself at {UpgradeNotes.Show(since.AddDays(7))}"));
+            return since;
+        }
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task Three_nodes_finish_by_themselves_unless_the_setting_says_not_to()
+    {
+        JumpingTime time = new();
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new()
+        {
+            ShardCount = 1,
+            TimeProvider = time,
+            Configure = static (_, config) => config with { InitialFeatureLevel = FeatureLevels.Release07 },
+        });
+        await cluster[0].Admin.SetSettingAsync("upgrade.finish-after", "none");
+        DateTimeOffset since = await WaitForWeekAsync(cluster[0]);
+        time.JumpWall(TimeSpan.FromDays(8));
+        for (int i = 0; i < cluster.Count; i++)
+        {
+            await cluster.StopAsync(i);
+            await cluster.RestartAsync(i);
+            Assert.That(await WaitForWeekAsync(cluster[i]), Is.EqualTo(since));
+        }
+
+        Assert.That(cluster[0].GetStatus().FeatureLevel, Is.EqualTo(FeatureLevels.Release07));
+        Assert.That(cluster[0].GetStatus().Recommendations, Has.One.Contains("does not finish it by itself"));
+        await cluster[0].Admin.SetSettingAsync("upgrade.finish-after", "7d");
+        await TestData.UntilAsync(() => cluster[0].GetStatus().FeatureLevel == FeatureLevels.Supported, "the finish");
+    }
+
+    [Category("Slow")]
+    [Test]
+    public async Task An_older_node_ends_the_week()
+    {
+        await using ShardForgeCluster node =
+            await ShardForgeCluster.OpenAsync(Logging with { InitialFeatureLevel = FeatureLevels.Release07, ReplicationFactor = 1 });
+        await WaitForWeekAsync(node);
+        await node.Node.Metadata.ProposeAsync(
+            new RegisterNodeCommand("old", "", Guid.NewGuid(), OpenCounter: 1, FeatureLevels.Release07), CancellationToken.None);
+        await TestData.UntilAsync(() => UpgradeNotes.FindSince(node.Node.ClusterState) is null, "the end of the week");
+    }
+
+    private static async Task<DateTimeOffset> WaitForWeekAsync(ShardForgeCluster node)
+    {
+        await TestData.UntilAsync(() => node.Node.ClusterState is var state && UpgradeNotes.FindSince(state) is not null
+            && UpgradeNotes.HasNoted(state, node.NodeId, NodeMonitor.Version, node.Node.Metadata.Hello(0).OpenCounter), "the week");
+        return UpgradeNotes.FindSince(node.Node.ClusterState)!.Value;
     }
 
     [Category("Slow")]

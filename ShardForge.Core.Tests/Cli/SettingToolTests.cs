@@ -41,7 +41,7 @@ public sealed class SettingToolTests
             + "leader.preference, move.bytes-per-second, node.allow-unencrypted, node.drained, node.replace-after, "
             + "operation.timeout, replica.forbid, "
             + "replica.require, replication.factor, shard.max-bytes, sql.auto-analyze, sql.log-connections, sql.log-disconnections, "
-            + "sql.log-min-duration, sql.log-statement. Nothing was changed.\n")));
+            + "sql.log-min-duration, sql.log-statement, upgrade.finish-after. Nothing was changed.\n")));
         ToolRun value = await ToolRun.CallAsync("settings", "set", "history.window", "25:00:00", "--dry-run", "--data", data);
         Assert.That((value.Code, value.Error), Is.EqualTo((ExitCode.Failed, "shardforge: history.window: '25:00:00' is not a duration. "
             + "Write 00:10:00, with days 1.00:00:00, or 90s, 10m, 25h, 7d. Nothing was changed.\n")));

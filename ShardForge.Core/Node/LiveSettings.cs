@@ -50,6 +50,7 @@ internal sealed class LiveSettings(ShardForgeConfig config)
             : setting == ClusterSetting.MaxShardBytes ? ClusterSetting.MaxShardBytes.Show(config.MaxShardBytes)
             : setting == ClusterSetting.MoveBytesPerSecond ? ClusterSetting.MoveBytesPerSecond.Show(config.MoveBytesPerSecond)
             : setting == ClusterSetting.ReplaceAfter ? ClusterSetting.ReplaceAfter.Show(unchanged.ReplaceAfter)
+            : setting == ClusterSetting.FinishUpgradeAfter ? ClusterSetting.FinishUpgradeAfter.Show(UpgradeNotes.DefaultWait)
             : setting == ClusterSetting.HoldAge ? ClusterSetting.HoldAge.Show(HoldList.DefaultAge)
             : setting == ClusterSetting.AutoAnalyze ? ClusterSetting.AutoAnalyze.Show(value: true)
             : setting == ClusterSetting.LogConnections || setting == ClusterSetting.LogDisconnections

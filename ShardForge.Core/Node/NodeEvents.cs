@@ -124,6 +124,10 @@ internal static partial class NodeEvents
             + "When you no longer need a rollback, run `shardforge upgrade finish` to get level {Supported}")]
     public static partial void LogUpgradeUnfinished(this ILogger logger, string node, int level, int supported);
 
+    [LoggerMessage(EventId = 1041, Level = LogLevel.Information,
+        Message = "Node {Node}: all nodes have run {Version} since {Since}, so the upgrade is finished, with feature level {Level}")]
+    public static partial void LogUpgradeFinished(this ILogger logger, string node, string version, string since, int level);
+
     [LoggerMessage(EventId = 1113, Level = LogLevel.Information,
         Message = "Node {Node}: the cluster's feature level has risen from {Before} to {Level}. Versions before 0.7 can no longer open it")]
     public static partial void LogLevelRaised(this ILogger logger, string node, int before, int level);

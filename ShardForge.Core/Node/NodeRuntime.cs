@@ -521,6 +521,7 @@ internal sealed class NodeRuntime
             Purge.RunAsync(),
             _ownPurge.RunAsync(),
             new NodeLabelPublisher(_core).RunAsync(),
+            new AutomaticFinish(_core, _replicas).RunAsync(),
             _keyPublished = new NodeKeyPublisher(_core).RunAsync(),
             _repaired.RunAsync(),
             _list.RunAsync(),

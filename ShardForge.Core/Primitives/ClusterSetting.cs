@@ -167,6 +167,16 @@ public abstract class ClusterSetting
         "Whether the end of every SQL session goes to the audit log.", SettingText.ParseSwitch, static isOn => isOn ? "on" : "off",
         static _ => true);
 
+    /// <summary>
+    /// <c>upgrade.finish-after</c>: how long all nodes have to run one version before the cluster finishes their upgrade, which ends any
+    /// rollback. Default seven days. With null (<c>none</c>), the upgrade stays unfinished until you finish it.
+    /// </summary>
+    public static ClusterSetting<TimeSpan?> FinishUpgradeAfter { get; } = new("upgrade.finish-after", "1 second to 365 days, or none",
+        "After how long on one version the cluster finishes an upgrade by itself.",
+        static text => SettingText.IsNone(text) ? null : SettingText.ParseTime(text),
+        static time => time is { } some ? SettingText.Show(some) : SettingText.None,
+        static time => time is null || (time >= TimeSpan.FromSeconds(1) && time <= s_year));
+
     /// <summary>All settings that this version knows, sorted by name.</summary>
     public static IReadOnlyList<ClusterSetting> All { get; } =
         [
@@ -174,7 +184,7 @@ public abstract class ClusterSetting
             HoldAge, HistoryWindow, LeaderPreference, MoveBytesPerSecond, AllowUnencryptedNodes, DrainedNodes, ReplaceAfter,
             OperationTimeout, ForbiddenLabels,
             RequiredLabels, ReplicationFactor, MaxShardBytes, AutoAnalyze, LogConnections, LogDisconnections, LogMinDuration,
-            LogStatement,
+            LogStatement, FinishUpgradeAfter,
         ];
 
     /// <summary>The setting's name, such as <c>history.window</c>.</summary>

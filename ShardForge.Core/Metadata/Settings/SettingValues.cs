@@ -27,8 +27,8 @@ internal static class SettingValues
     public static IReadOnlyList<SettingChange> History(ClusterState state, string? name) =>
     [
         .. state.ChangedSettings.Changes
-            .Where(change => name is null ? change.Name != SettingTable.PurgeName && !EncryptedNodes.IsName(change.Name)
-                : change.Name == name)
+            .Where(change => name is not null ? change.Name == name
+                : change.Name != SettingTable.PurgeName && !EncryptedNodes.IsName(change.Name) && !UpgradeNotes.IsName(change.Name))
             .Reverse().Select(static change =>
             new SettingChange
             {

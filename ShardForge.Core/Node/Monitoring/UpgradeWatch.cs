@@ -1,4 +1,5 @@
 using ShardForge.Metadata;
+using ShardForge.Metadata.Settings;
 
 namespace ShardForge.Node.Monitoring;
 
@@ -46,7 +47,17 @@ internal sealed class UpgradeWatch(NodeCore core, PeerHealth peers)
             return [];
         return ["Finish the upgrade with `shardforge upgrade finish` or `Admin.FinishUpgradeAsync()`. Until then, the cluster keeps the "
             + $"formats of feature level {state.FeatureLevel}, which {FeatureLevels.VersionOf(reported: null, state.FeatureLevel)} can "
-            + $"open, and lacks what level {FeatureLevels.Supported} adds."];
+            + $"open, and lacks what level {FeatureLevels.Supported} adds. {DescribeAutomaticFinish(state)}"];
+    }
+
+    private static string DescribeAutomaticFinish(ClusterState state)
+    {
+        string setting = ClusterSetting.FinishUpgradeAfter.Name;
+        if (UpgradeNotes.FindWait(state) is not { } wait)
+            return $"The cluster does not finish it by itself, because {setting} is none.";
+        string when = UpgradeNotes.FindSince(state) is { } since ? $"at {UpgradeNotes.Show(since + wait)}, or once all nodes run after that"
+            : $"once all nodes have run one version for {SettingText.Show(wait)}";
+        return $"The cluster finishes it by itself {when}. To keep the way back, run `shardforge settings set {setting} none`.";
     }
 
     private bool CanFinish(ClusterState state) =>
