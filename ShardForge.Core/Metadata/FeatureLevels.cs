@@ -50,6 +50,12 @@ internal static class FeatureLevels
     /// <summary>Routines with SET EXPRESSION, SET STATISTICS DEFAULT or SET ACCESS METHOD DEFAULT, which 0.7 cannot parse.</summary>
     public const int NewerAlterTable = Release08;
 
+    /// <summary>
+    /// Indexes that are suspended or portable after a change of ICU. It is enough that all nodes support this: version 0.7 takes them for
+    /// indexes of another ICU, and refuses to write to them until a REINDEX.
+    /// </summary>
+    public const int IcuChanges = Release08;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release08;
 

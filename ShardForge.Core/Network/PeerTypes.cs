@@ -76,6 +76,9 @@ internal enum PeerService : ushort
 
     /// <summary>The end of a node's log, which its peers remember.</summary>
     LogEnds = 51,
+
+    /// <summary>The version of a node's ICU library.</summary>
+    IcuVersion = 53,
 }
 
 /// <summary>

@@ -343,6 +343,7 @@ internal sealed class NodeRuntime
         if (!Config.Role.IsClient)
             Monitor.Own.Add(_list.FindProblems);
         Monitor.Own.Add(_core.Check.FindProblems);
+        Monitor.Own.Add(Sql.IcuIndexes.FindProblems);
         _core.Network.Register(PeerService.ReplicaReads, reads);
     }
 
@@ -445,6 +446,7 @@ internal sealed class NodeRuntime
             follow(known);
         _core.Network.PeerStateChanged += events.OnLink;
         _core.Network.Register(PeerService.SqlClients, peers);
+        _core.Network.Register(PeerService.IcuVersion, Sql.IcuIndexes);
         _core.Network.Register(PeerService.RowLocks, _replicas.RowLockRecovery = new RowLockRecovery(Transactions, broadcast));
     }
 
@@ -569,6 +571,7 @@ internal sealed class NodeRuntime
             if (_core.IsClient)
                 await Transactions.LockLease!.BeginAsync().WaitAsync(cancellationToken).ConfigureAwait(false);
             await Task.WhenAll(_keyPublished, _repaired.Checked).WaitAsync(cancellationToken).ConfigureAwait(false);
+            await Sql.IcuIndexes.WaitForFirstLookAsync(cancellationToken).ConfigureAwait(false);
             _hasStarted = true;
             if (!settles)
                 return;

@@ -140,7 +140,7 @@ public static class HealthProblemKinds
     /// <summary>A gateway, such as that for TiKV's clients, cannot be reached or refuses requests.</summary>
     public const string Gateway = "gateway";
 
-    /// <summary>The nodes run different versions.</summary>
+    /// <summary>The nodes run different versions, or an index needs another version of ICU.</summary>
     public const string Version = "version";
 
     /// <summary>A node's certificate expires soon, is not valid now, or cannot be loaded.</summary>

@@ -4,7 +4,6 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Tables;
 using ShardForge.Sql.Rows.Transactions;
 using ShardForge.Sql.Types;
-using ShardForge.Sql.Types.Collating;
 using ShardForge.Transactions;
 
 namespace ShardForge.Tests.Sql.SchemaChanges;
@@ -135,31 +134,6 @@ public sealed class OutdatedIndexTests
     }
 
     private static TableIndex AsOfEarlierRelease(TableIndex index) => index with { Marks = index.Marks & ~IndexMarks.Corrected };
-
-    [Category("Slow")]
-    [TestCase("id int primary key, name text collate \"de-x-icu\" constraint names unique")]
-    [TestCase("id int unique, name text collate \"de-x-icu\" constraint names primary key")]
-    public async Task An_index_of_another_collation_version_is_refused_by_name_until_it_is_rebuilt(string columns)
-    {
-        Assume.That(Icu.Instance, Is.Not.Null, "The host has no ICU.");
-        await using ShardForgeCluster node = await ShardForgeCluster.OpenAsync(new() { Durable = false });
-        await node.RunAsync($"create table t ({columns}); insert into t values (1, 'b'), (2, 'Ä'); insert into t select i, 'n' || i "
-            + "from generate_series(3, 9000) i");
-
-        await ReplaceIndexesAsync(node, static index => index.Name == "names" ? index with { CollationVersion = "1.0 (ICU 4.0)" } : index);
-
-        Assert.That(await node.RunAsync("explain select id from t where name = 'b'"), Does.Not.Contain("names"));
-        Assert.That(await node.RunAsync("select id from t where name <= 'b' order by name"), Is.EqualTo("2 1"));
-        foreach (string write in (string[])["insert into t values (0, 'b')", "update t set name = 'b' where id = 2"])
-        {
-            ShardForgeSqlException error = (await Assert.ThrowsAsync<ShardForgeSqlException>(() => node.RunAsync(write)))!;
-            Assert.That((error.SqlState, error.ConstraintName), Is.EqualTo(("55000", "names")), error.Message);
-        }
-
-        await node.RunAsync("reindex table t");
-        Assert.That(await node.RunAsync("insert into t values (0, 'b')").StateAsync(), Is.EqualTo("23505"));
-        await node.AssertIndexesAgreeAsync();
-    }
 
     /// <summary>Changes the definitions of the indexes of <c>t</c>, and leaves their entries as they are.</summary>
     internal static async Task<Table> ReplaceIndexesAsync(ShardForgeCluster node, Func<TableIndex, TableIndex> change)

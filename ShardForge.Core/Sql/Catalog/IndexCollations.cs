@@ -6,11 +6,20 @@ namespace ShardForge.Sql.Catalog;
 
 /// <summary>Tells which version of ICU the keys of an index depend on, as <c>153.120 (ICU 72.1)</c>.</summary>
 /// <remarks>
-/// Keys hold ICU's sort keys, which can change from one release of the library to the next even if the collation's version does not. The
-/// nodes of a cluster may have different releases, so such an index is not rebuilt automatically: they would rebuild it in turn.
+/// Keys hold ICU's sort keys, which can change from one release of the library to the next even if the collation's version does not. In a
+/// rolling deployment the nodes have different releases, so an index passes through two states in which all of them can write to it:
+/// <code>
+/// old version ─► suspended ─► portable, while the nodes differ ─► new version
+/// </code>
 /// </remarks>
 internal static class IndexCollations
 {
+    /// <summary>The version of an index that has given up its entries. Queries and checks of uniqueness scan the table.</summary>
+    public const string Suspended = "suspended";
+
+    /// <summary>The version of an index whose keys are the texts themselves. It serves equality on every node, but no order.</summary>
+    public const string Portable = "portable";
+
     public static bool NeedsIcu(SqlType type) => type.Collation is { Provider: CollationProvider.Icu }
         || (type is not { Fields: null, Element: null } && type.Contains(static part => part.Collation?.Provider == CollationProvider.Icu));
 
@@ -39,6 +48,7 @@ internal static class IndexCollations
         SchemaName = table.Schema,
         TableName = table.Name,
         ConstraintName = index.Name,
-        Hint = $"Give all nodes the same version of ICU, and then run REINDEX TABLE {Identifiers.Quote(table.Name)}.",
+        Hint = "Give all nodes the same version of ICU. The cluster then rebuilds the index, as REINDEX TABLE "
+            + $"{Identifiers.Quote(table.Name)} does.",
     });
 }

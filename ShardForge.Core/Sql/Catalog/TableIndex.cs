@@ -83,6 +83,12 @@ internal sealed record TableIndex
     /// <summary>The version of ICU that computed the keys (<see cref="IndexCollations"/>), or null if they need none.</summary>
     public string? CollationVersion { get; init; }
 
+    /// <inheritdoc cref="IndexCollations.Suspended"/>
+    public bool IsSuspended => CollationVersion == IndexCollations.Suspended;
+
+    /// <inheritdoc cref="IndexCollations.Portable"/>
+    public bool IsPortable => CollationVersion == IndexCollations.Portable;
+
     /// <summary>The statistics target of each key column, or none if no target was ever set. Only dumps use them.</summary>
     public IReadOnlyList<int> StatisticsTargets { get; init; } = [];
 

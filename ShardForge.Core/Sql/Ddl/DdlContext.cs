@@ -60,6 +60,9 @@ internal sealed class DdlContext(TransactionStore store, CatalogImage catalog, E
     /// </summary>
     public bool OnlyValidates { get; set; }
 
+    /// <summary>Whether writers wait for the whole of a rebuild, because they would fail until its end.</summary>
+    public bool BlocksWriters { get; set; }
+
     public ObjectFinder Finder => new(CreatePlan());
 
     /// <summary>Returns a bound text in a form that means the same in every session, and has its objects locked.</summary>

@@ -60,6 +60,8 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
 
     public AutoAnalyze AutoAnalyze => field ?? LazyInitializer.EnsureInitialized(ref field, () => new AutoAnalyze(this, _broadcast));
 
+    public IcuIndexes IcuIndexes => field ?? LazyInitializer.EnsureInitialized(ref field, () => new IcuIndexes(this));
+
     public RecentStart RecentStart { get; } = new(client.Context.TimeProvider);
 
     public NotificationFeeds Notifications { get; } = new(client);
@@ -97,7 +99,7 @@ internal sealed class SqlEngine(StoreClient client, string databaseName, ISqlPee
     /// <summary>Finishes schema changes, rebuilds outdated indexes, analyzes tables and trims events, until the node stops.</summary>
     public Task RunUpkeepAsync(ILogger logger) => Task.WhenAll(
         SchemaChanges.RunAsync(logger), new OutdatedIndexes(this, logger).RunAsync(), AutoAnalyze.RunAsync(),
-        Client.Events.RunAsync(), MissingLanguages.ReportAsync(this, logger));
+        Client.Events.RunAsync(), MissingLanguages.ReportAsync(this, logger), IcuIndexes.RunAsync(logger));
 
     public int TakeProcessId() => Interlocked.Increment(ref _lastProcessId.Value) & (ClusterClients.FirstProcessId - 1);
 }

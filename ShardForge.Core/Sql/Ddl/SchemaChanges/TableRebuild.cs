@@ -83,7 +83,7 @@ internal sealed class TableRebuild(DdlContext context, Table old, Table wanted, 
             await StartJobAsync(ranges).ConfigureAwait(false);
         using TableCopy copy = new(context, old, conversion, references, isBulk);
         bool isOnline = false;
-        foreach (Table each in isBulk && rewrite?.IsRepeatable != false ? read : [])
+        foreach (Table each in isBulk && rewrite?.IsRepeatable != false && !context.BlocksWriters ? read : [])
             isOnline |= await context.Locks.LetWritersInAsync(each).ConfigureAwait(false);
         if (!isOnline)
             await KeepWritersOutAsync(closing).ConfigureAwait(false);

@@ -18,6 +18,13 @@ internal sealed class ReindexRunner(DdlContext context)
     public async ValueTask RunAsync(Reindex reindex)
     {
         Table[] named = [.. FindTables(reindex)];
+        if (reindex.Icu is { } step)
+        {
+            await new IcuReindex(context).RunAsync(context.Change.GetCurrent(named[0].Id), step).ConfigureAwait(false);
+            context.Change.Finish();
+            return;
+        }
+
         HashSet<long> wanted = reindex.Kind != ObjectKind.Index ? [] : [.. PartitionRunner
             .TreeOf(context.Catalog, named[0], named[0].Indexes.First(index => index.Name == reindex.Name!.Name))
                 .Select(static each => each.Index.Oid)];
@@ -44,11 +51,9 @@ internal sealed class ReindexRunner(DdlContext context)
 
             if (table.Indexes.Any(index => IsWanted(index) && IndexReadiness.IsCleared(index)))
                 table = new TableChange(context).Replace(table, IndexReadiness.With(table, IsWanted, isReady: true));
-            if (table.Storage.LayoutOf(table.PrimaryKey).Refusal is not null)
+            if (table.Storage.LayoutOf(table.PrimaryKey).HasOtherCollation)
             {
-                // Every index holds the primary key, so all of them are rebuilt with the rows.
-                await new TableChange(context).RebuildAsync(table, table, new RowRewrite(static (row, _) => new(row)))
-                    .ConfigureAwait(false);
+                await new IcuReindex(context).RewriteAsync(table, isPortable: false).ConfigureAwait(false);
                 continue;
             }
 

@@ -10,6 +10,9 @@ internal sealed class TableChange(DdlContext context)
     /// <summary>The storage id of an index that is to be built again, in a new key range.</summary>
     public const long NoRangeYet = -1;
 
+    /// <summary>Whether the indexes that are built get keys without ICU where they can (<see cref="IndexCollations.Portable"/>).</summary>
+    public bool BuildsPortable { get; init; }
+
     /// <summary>
     /// Applies a catalog-only change, such as a rename, a new default or a drop. No row is read, and writers that still use the old
     /// definition do no harm.
@@ -106,15 +109,17 @@ internal sealed class TableChange(DdlContext context)
         return indexes.SequenceEqual(table.Indexes) ? table : table with { Indexes = indexes };
     }
 
-    private static Table WithCollationVersions(Table table, Func<TableIndex, bool> isFilled)
+    private Table WithCollationVersions(Table table, Func<TableIndex, bool> isFilled)
     {
         return !table.Indexes.Any(IsOther) ? table : table with
         {
-            Indexes = [.. table.Indexes.Select(
-                index => IsOther(index) ? index with { CollationVersion = table.Storage.LayoutOf(index).CollationVersion } : index)],
+            Indexes = [.. table.Indexes.Select(index => IsOther(index) ? index with { CollationVersion = VersionOf(index) } : index)],
         };
 
-        bool IsOther(TableIndex index) => isFilled(index) && table.Storage.LayoutOf(index).CollationVersion != index.CollationVersion;
+        bool IsOther(TableIndex index) => isFilled(index) && VersionOf(index) != index.CollationVersion;
+
+        string? VersionOf(TableIndex index) => BuildsPortable && IcuReindex.CanBePortable(table, index) ? IndexCollations.Portable
+            : table.Storage.LayoutOf(index).CollationVersion;
     }
 
     /// <summary>Records the version of the Unicode and time zone data with which the indexes are built.</summary>

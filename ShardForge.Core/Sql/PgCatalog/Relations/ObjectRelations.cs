@@ -130,7 +130,8 @@ internal static class ObjectRelations
             ["indimmediate"] = static index => Flag(index.Index!.Timing == ConstraintTiming.Immediate),
             ["indisexclusion"] = static index => Flag(index.Index!.IsExclusion),
             ["indisvalid"] = static index => Flag(index.Table!.IsPartitioned
-                ? !index.Index!.Marks.HasFlag(IndexMarks.Incomplete) : !index.Table.Storage.IsOutdated(index.Index!)),
+                ? !index.Index!.Marks.HasFlag(IndexMarks.Incomplete)
+                : index.Index!.IsSuspended || !index.Table.Storage.IsOutdated(index.Index)),     // pg_dump leaves an invalid index out
             ["indisclustered"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.Clustered)),
             ["indisreplident"] = static index => Flag(index.Index!.Marks.HasFlag(IndexMarks.ReplicaIdentity)),
             ["indisready"] = static index => Flag(!index.Index!.Marks.HasFlag(IndexMarks.NotReady)),

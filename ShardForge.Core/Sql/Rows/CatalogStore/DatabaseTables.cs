@@ -103,7 +103,8 @@ internal static class DatabaseTables
 
     /// <summary>Decodes the rows that another database than the default one has in a system table, but not its catalog.</summary>
     public static IEnumerable<SqlValue[]> RowsOf(CatalogImage cluster, DatabaseId database, Table table) => cluster.Contents.Rows
-        .In(RangeOf(database, table), reverse: false).Select(row => table.Storage.Read(FindOwnKey(database, row.Key)!, row.Value));
+        .In(RangeOf(database, table), reverse: false)
+        .Select(row => table.Storage.Read(database.IsDefault ? row.Key : FindOwnKey(database, row.Key)!, row.Value));
 
     /// <summary>Returns the rows of a catalog that belong to its database alone, under their own keys.</summary>
     public static IEnumerable<SortedMapEntry> OwnRowsOf(CatalogImage catalog) =>

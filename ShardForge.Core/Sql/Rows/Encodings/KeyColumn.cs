@@ -12,8 +12,14 @@ internal readonly record struct KeyColumn(SqlType Type, bool IsDescending, bool 
     /// <summary>Whether a jsonb column gives the empty array the lowest key. Otherwise that key is among those of other arrays.</summary>
     public bool PutsEmptyArrayFirst { get; init; }
 
+    /// <summary>Whether a text under an ICU collation is its own key, so that the keys serve only equality.</summary>
+    public bool IsPortable { get; init; }
+
     /// <summary>Whether the keys sort like their values, and so serve ranges and ORDER BY.</summary>
-    public bool IsInOrder => !HasDigests && (PutsEmptyArrayFirst || !Type.Contains(SqlTypes.Jsonb.Oid));
+    public bool IsInOrder => !HasDigests && !IsPortable && (PutsEmptyArrayFirst || !Type.Contains(SqlTypes.Jsonb.Oid));
+
+    /// <summary>Returns the column as it is hashed, whatever its direction.</summary>
+    public KeyColumn AsHashed() => Ascending(Type) with { IsPortable = IsPortable };
 
     public static KeyColumn Ascending(SqlType type) => new(type, IsDescending: false, IsNullsFirst: false);
 

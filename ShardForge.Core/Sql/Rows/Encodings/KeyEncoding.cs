@@ -7,6 +7,7 @@ using System.Security.Cryptography;
 using System.Text;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Collating;
 using ShardForge.Sql.Types.Formats;
 using ShardForge.Sql.Types.Times;
 
@@ -69,6 +70,8 @@ internal static class KeyEncoding
         int start = key.WrittenCount;
         if (column.PutsEmptyArrayFirst && value.Json.IsEmptyArray)
             AppendAscending(key, SqlTypes.Bytea, SqlValue.From(Array.Empty<byte>()));
+        else if (column.IsPortable)
+            AppendAscending(key, SqlTypes.Bytea, SqlValue.From(((CollatedFormat)column.Type.Format).PortableKeyOf(value)));
         else
             AppendAscending(key, column.Type, value);
         if (column.IsDescending)

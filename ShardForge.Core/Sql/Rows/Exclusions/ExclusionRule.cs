@@ -71,7 +71,7 @@ internal sealed class ExclusionRule(Table table, TableIndex index)
         for (int i = 0; i < values.Length; i++)
         {
             if (index.Operators[i] == "=")
-                KeyEncoding.Append(bytes, KeyColumn.Ascending(_layout.Columns[i].Type), values[i]);
+                KeyEncoding.Append(bytes, _layout.Columns[i].AsHashed(), values[i]);
         }
 
         return bytes.WrittenSpan.ToArray();

@@ -9,6 +9,7 @@ using ShardForge.Sql.Rows.Inverted;
 using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Types;
+using ShardForge.Sql.Types.Collating;
 using ShardForge.Sql.Types.Indexing;
 
 namespace ShardForge.Sql.Rows.Tables;
@@ -81,10 +82,19 @@ internal sealed class IndexLayout
 
         CollationVersion = IndexCollations.VersionOf(Columns.Select(static column => column.Type)
             .Concat(Expressions.Append(Condition).SelectMany(static each => each?.Types ?? [])));
-        if (index.CollationVersion is not null && CollationVersion is not null && CollationVersion != index.CollationVersion)
+        CanHavePortableKeys = CollationVersion is not null
+            && Columns.Select(static column => column.Type).Where(IndexCollations.NeedsIcu)
+                .All(static type => type.Format is CollatedFormat { KeepsEquality: true })
+            && !Expressions.Append(Condition).SelectMany(static each => each?.Types ?? []).Any(IndexCollations.NeedsIcu);
+        if (index.IsSuspended || index.IsPortable)
+        {
+            if (CanHavePortableKeys && (index.Method is null || index.IsExclusion))
+                Columns = [.. Columns.Select(static column => column with { IsPortable = column.Type.Format is CollatedFormat })];
+        }
+        else if (HasOtherCollation)
         {
             // No key can be computed with this type, and no condition or order matches it, so every way to the index is closed.
-            Collation refusing = IndexCollations.Refuse(table, index, CollationVersion);
+            Collation refusing = IndexCollations.Refuse(table, index, CollationVersion!);
             Columns = [.. Columns.Select(
                 column => IndexCollations.NeedsIcu(column.Type) ? column with { Type = SqlTypes.Text.WithCollation(refusing) } : column)];
             Refusal = refusing.Refusal;
@@ -147,7 +157,7 @@ internal sealed class IndexLayout
     public bool HasFormerResults { get; }
 
     /// <summary>Whether entries may differ from what a query computes. Queries do not read such an index until it is rebuilt.</summary>
-    public bool IsOutdated => HasOtherData || HasFormerResults;
+    public bool IsOutdated => HasOtherData || HasFormerResults || Index.IsSuspended;
 
     /// <summary>Whether a rebuild with <see cref="IndexMarks.Corrected"/> would let the index serve more queries.</summary>
     public bool AwaitsCorrection => HasFormerResults || (!Index.IsHash && Inverted is null
@@ -155,6 +165,22 @@ internal sealed class IndexLayout
 
     /// <summary>The version of ICU with which this node computes keys, or null if it needs none.</summary>
     public string? CollationVersion { get; }
+
+    /// <summary>Whether a rebuild on this node would give the index another <see cref="TableIndex.CollationVersion"/>.</summary>
+    public bool HasOtherCollation => Index.CollationVersion is not null && CollationVersion is not null
+        && CollationVersion != Index.CollationVersion;
+
+    /// <summary>Whether ICU decides only the order of the keys, and not which rows have an entry or which are equal.</summary>
+    public bool CanHavePortableKeys { get; }
+
+    /// <summary>
+    /// Whether two nodes may compute different keys for one value of a suspended index. Its writers then take turns on
+    /// <see cref="CommonKey"/>, and store no entries, which another node could not delete.
+    /// </summary>
+    public bool HasNodeKeys => Index.IsSuspended && !CanHavePortableKeys;
+
+    public byte[] CommonKey =>
+        NamespaceKey.Create(KeyNamespace.Tables, _table.Storage.GuardPrefixOf(Index), Home.Place(Slot.OfPartitionKey([])));
 
     /// <summary>Creates the error for a write, if the index was built with another version of ICU. Queries do not read it.</summary>
     public Func<SqlException>? Refusal { get; }
@@ -350,7 +376,7 @@ internal sealed class IndexLayout
         {
             if (row[Ordinals[position]].IsNull)
                 return null;
-            KeyEncoding.Append(placing, KeyColumn.Ascending(Columns[position].Type), row[Ordinals[position]]);
+            KeyEncoding.Append(placing, Columns[position].AsHashed(), row[Ordinals[position]]);
         }
 
         return Home.Place(Slot.OfPartitionKey(placing.WrittenSpan));

@@ -15,6 +15,22 @@ namespace ShardForge.Sql.Rows.Tables;
 /// </remarks>
 internal static class OutdatedEntries
 {
+    /// <summary>Waits for the other writers of each index that <see cref="IndexLayout.HasNodeKeys"/>, whose locks would not meet.</summary>
+    public static async ValueTask LockCommonKeysAsync(Table table, List<KeyToLock> keys, IWriteRun run)
+    {
+        foreach (IndexLayout index in table.Storage.OutdatedUniqueIndexes.Select(table.Storage.LayoutOf))
+        {
+            if (!index.HasNodeKeys || !keys.Exists(key => index.RangeOf([]).ContainsOfNamespace(key.Item.Key)))
+                continue;
+            KeyToLock[] common = [new(table, new RowLockItem(index.CommonKey, RowLockLevel.Writer, RowLockKeep.Always))];
+            await run.Transaction.Rows.LockAsync(common, Timestamp.Max, knowsValues: true, stopsAtDuplicate: false, run.Cancellation)
+                .ConfigureAwait(false);
+
+            // The tombstone makes writers that skip locks conflict.
+            run.Transaction.Write(index.CommonKey, value: null);
+        }
+    }
+
     /// <summary>Corrects the lookup results to what they would be if the indexes had been rebuilt.</summary>
     public static async ValueTask CompleteAsync(
         Table table, IEnumerable<IndexLayout> outdated, List<KeyToLock> keys, RowLockResult[] results, IWriteRun run)

@@ -84,7 +84,7 @@ internal sealed class TableStorage
 
     public LargeValueLayout LargeValues => field ??= new LargeValueLayout(this);
 
-    public bool IsOutdated(TableIndex index) => index.IsComputed && LayoutOf(index).IsOutdated;
+    public bool IsOutdated(TableIndex index) => index.IsSuspended || (index.IsComputed && LayoutOf(index).IsOutdated);
 
     /// <summary>Returns an index's layout. It is created on first use, when the catalog that its expressions need is complete.</summary>
     public IndexLayout LayoutOf(TableIndex index)

@@ -341,10 +341,19 @@ internal sealed class TableWriter
     // An entry that needs no lock goes from the encoder straight into the write buffer.
     private void PutEntry(TableIndex index, in PackedWrite entry)
     {
-        if (index.IsUnique)
-            PutUnique(entry.Key.ToArray(), entry.CopyValue());
-        else
+        if (!index.IsUnique)
+        {
             PutDerived(entry);
+        }
+        else if (index.IsSuspended && _load is null && Storage.LayoutOf(index).HasNodeKeys)
+        {
+            _store.Write(entry.Key.ToArray(), value: null);
+            _keys?.NoteWritten(entry.Key.ToArray(), entry.CopyValue());
+        }
+        else
+        {
+            PutUnique(entry.Key.ToArray(), entry.CopyValue());
+        }
     }
 
     // A later statement may delete the chunks of a large value, so the journal has the value itself.

@@ -203,6 +203,8 @@ internal sealed class UniqueKeys(Table table, IWriteRun run, ITableLoad? load = 
     /// <summary>Like <see cref="LockAsync"/> for the keys of <see cref="ListNew"/>, whose list must not be used afterwards.</summary>
     public async ValueTask<RowLockResult[]> LockListedAsync(List<KeyToLock> keys, bool stopsAtDuplicate)
     {
+        if (load is null && Storage.OutdatedUniqueIndexes.Length > 0)
+            await OutdatedEntries.LockCommonKeysAsync(table, keys, run).ConfigureAwait(false);
         RowLockResult[] results = keys.Count == 0 ? [] : load is not null ? await ReadAsync(load, keys).ConfigureAwait(false)
             : await run.Transaction.Rows.LockAsync(keys, Timestamp.Max, knowsValues: false, stopsAtDuplicate, run.Cancellation)
                 .ConfigureAwait(false);

@@ -62,7 +62,7 @@ internal sealed partial class OutdatedIndexes(SqlEngine engine, ILogger logger)
         [
             .. from table in changed
                from index in table.Indexes
-               where !SchemaNames.IsTemporary(table.Schema) && !table.IsPartitioned && index.IsComputed
+               where !SchemaNames.IsTemporary(table.Schema) && !table.IsPartitioned && index is { IsComputed: true, IsSuspended: false }
                    && table.Storage.LayoutOf(index) is { IsOutdated: true } or { AwaitsCorrection: true }
                select (table, index),
         ];

@@ -15,6 +15,24 @@ internal sealed record Reindex(int Position, ObjectKind Kind, ObjectName? Name, 
 {
     /// <summary>Whether the rows are written anew too, as a step of VACUUM FULL.</summary>
     public bool RewritesRows { get; init; }
+
+    /// <summary>The step that a node takes by itself for a table after a change of ICU, or null for a user's statement.</summary>
+    public IcuStep? Icu { get; init; }
+}
+
+internal enum IcuStep
+{
+    /// <summary>Suspends the indexes to which this node cannot write.</summary>
+    SuspendForeign,
+
+    /// <summary>Suspends the indexes to which only the nodes with one version of ICU can write.</summary>
+    SuspendAll,
+
+    /// <summary>Rebuilds the indexes with keys that need no ICU.</summary>
+    MakePortable,
+
+    /// <summary>Rebuilds the indexes with this node's ICU.</summary>
+    MakeNative,
 }
 
 internal abstract record AlterAction(int Position) : SyntaxNode(Position);

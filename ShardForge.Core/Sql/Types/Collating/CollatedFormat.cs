@@ -45,6 +45,9 @@ internal sealed class CollatedFormat(Collation collation, TypeFormat plain) : Ty
     public byte[] KeyOf(SqlValue value) =>
         TextOf(value) is var text && _breaksTies ? [.. Collator.KeyOf(text), .. Texts.ToUtf8(text)] : Collator.KeyOf(text);
 
+    /// <summary>Returns a key that needs no ICU. It serves only equality, and only if <see cref="KeepsEquality"/>.</summary>
+    public byte[] PortableKeyOf(SqlValue value) => Texts.ToUtf8(TextOf(value));
+
     private string TextOf(SqlValue value) =>
         plain is PaddedTextFormat ? value.Text.TrimEnd(' ') : plain is CitextFormat ? Characters.ToLower(value.Text) : value.Text;
 }

@@ -48,7 +48,8 @@ internal sealed class ForeignKeyLink
         _denial = new(() => Authorization.FindKeyDenial(catalog, Table, Key.Columns));
         _targetDenial = new(() => Authorization.FindKeyDenial(catalog, Referenced, Key.ReferencedColumns.IdsIn(Target, Referenced)));
         bool haveSameKeys = Array.TrueForAll(_casts, static cast => cast is null);
-        ChildIndex = haveSameKeys ? FindIndex(Table, Key.Columns) : null;
+        ChildIndex = haveSameKeys && FindIndex(Table, Key.Columns) is { IsSuspended: false } children
+            && (children.CollationVersion is null || Table.Storage.LayoutOf(children).Refusal is null) ? children : null;
         _standing = IsToSharedRow() ? (Target.Epoch?.GetHashCode() ?? 0) | 1 : 0;
         ChecksChildren = catalog.FindRules(Table.Id)?.DisabledConstraints.Contains(Key.Oid) != true;
         ChecksParents = catalog.FindRules(Target.Id)?.DisabledConstraints.Contains(Key.Oid) != true;
@@ -193,7 +194,9 @@ internal sealed class ForeignKeyLink
     /// <summary>Returns the key of the row or unique index entry that exists as long as a parent with these values exists.</summary>
     public byte[] EntryKeyOf(SqlValue[] target) =>
         Target.IsPartitioned && FindLeaf(target) is { } leaf ? leaf.EntryKeyOf(InColumnsOf(leaf.Target, target))
-        : _target.IsPrimary ? Target.Storage.KeyOf(target) : Target.Storage.EntryOf(_target, target)!.Value.Key;
+        : _target.IsPrimary ? Target.Storage.KeyOf(target)
+        : !_target.IsSuspended ? Target.Storage.EntryOf(_target, target)!.Value.Key
+        : throw new SqlException(SqlState.NotInRequiredState, $"index \"{_target.Name}\" is waiting to be rebuilt after a change of ICU");
 
     private SqlValue[] InColumnsOf(Table leaf, SqlValue[] target) =>
         [.. leaf.Columns.Select(column => column.IsHidden ? default : target[column.OrdinalIn(Target)])];
