@@ -13,8 +13,8 @@ internal static class BackupRanges
             yield return NamespaceKey.Prefix(KeyNamespace.Tables, []);
     }
 
-    /// <summary>Whether a key is part of a transaction's journal (R175). Only slots read those, and no backup has slots.</summary>
-    public static bool IsJournal(ReadOnlySpan<byte> key) => JournalKey.IsUserKey(key);
+    /// <summary>Whether a key is of a cache, or of a transaction's journal (R175), which only slots read. No backup has slots.</summary>
+    public static bool IsLeftOut(ReadOnlySpan<byte> key) => JournalKey.IsUserKey(key) || CachedKeys.Contains(key);
 
     /// <summary>Whether a backup of the wide range contains everything that a backup of the narrow one does.</summary>
     public static bool Covers(KeyRange wide, KeyRange narrow) => wide == KeyRange.All

@@ -323,7 +323,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
             }
 
             List<VersionRow> rows = new(set.Changes.Count);
-            foreach (KeyChange change in set.Changes.Where(static each => !BackupRanges.IsJournal(each.Key)))
+            foreach (KeyChange change in set.Changes.Where(static each => !BackupRanges.IsLeftOut(each.Key)))
                 rows.Add(RowOf(change, set.Position.Timestamp));
             await buffer.Add(feed, set.Position.Timestamp, rows).WaitAsync(cancellationToken).ConfigureAwait(false);
         }
@@ -383,7 +383,7 @@ internal sealed partial class ArchiveSender : IAsyncDisposable
     // Streams the rows of a commit that is too large for the change feed.
     private IAsyncEnumerable<VersionRow> ReadCommitAsync(Timestamp? commit) => commit is not { } at ? AsyncEnumerable.Empty<VersionRow>()
         : _client.ExportAsync(NamespaceKey.Prefix(KeyNamespace.Tables, []), at.Previous, at, _stop.Token)
-            .Where(static each => !BackupRanges.IsJournal(each.Key))
+            .Where(static each => !BackupRanges.IsLeftOut(each.Key))
             .Select(static each => new VersionRow(each.Key, each.Version, each.Value));
 
     private Task WaitAsync(TimeSpan pause) => Task.Delay(pause, _time, _ending.Token).ContinueWith(static _ => { }, TaskScheduler.Default);

@@ -221,7 +221,7 @@ internal sealed class BackupJob(StoreClient client, IObjectStore store, BackupOp
         {
             Invariant.Check(version.Commit <= upTo);
             Invariant.Check(after is null ? !version.IsDeleted : version.Commit > after);
-            if (!BackupRanges.IsJournal(key))
+            if (!BackupRanges.IsLeftOut(key))
                 await take(new VersionRow(key, version, value)).ConfigureAwait(false);
             taken += key.Length + value.Length;
             if (taken < PaceBytes)

@@ -1,5 +1,6 @@
 using System.Globalization;
 using ShardForge.Admin;
+using ShardForge.Backup;
 using ShardForge.Common;
 using ShardForge.Metadata;
 using ShardForge.Metadata.Group;
@@ -158,6 +159,7 @@ internal sealed class ClusterPurge(NodeCore core, StoreClient client, SqlEngine 
             RowCopyErasure copies = _copies = _copies?.StartedAt == order.StartedAt ? _copies : new(sql, order.StartedAt);
             if (!await copies.TryRunAsync(() => IsSweeping(order.StartedAt)).ConfigureAwait(false))
                 return null;
+            await DeleteCachedKeysAsync(stopping).ConfigureAwait(false);
             await sql.SchemaChanges.Dropped.SweepAllAsync(stopping).ConfigureAwait(false);
             Timestamp swept = await client.TakeTimestampAsync(stopping).ConfigureAwait(false);
             return order with { Phase = PurgePhase.Erasing, DeletedBefore = swept, HistoryLimit = swept };
@@ -187,6 +189,20 @@ internal sealed class ClusterPurge(NodeCore core, StoreClient client, SqlEngine 
         }
 
         return order with { Phase = PurgePhase.Done };
+    }
+
+    // A range delete is a transaction across shards, and the purge would have to wait for its commit record to go (R18).
+    private async Task DeleteCachedKeysAsync(CancellationToken stopping)
+    {
+        const int KeysAtOnce = 256;
+        foreach (KeyRange range in CachedKeys.Ranges)
+        {
+            await foreach (byte[][] keys in client.ScanAsync(range, new ScanOptions { BypassesCache = true }, stopping)
+                .Select(static each => each.Key).Chunk(KeysAtOnce).WithCancellation(stopping).ConfigureAwait(false))
+            {
+                await Task.WhenAll(keys.Select(key => client.DeleteAsync(key, options: null, stopping).AsTask())).ConfigureAwait(false);
+            }
+        }
     }
 
     private Task<PurgeReport?[]> AskAsync(string[] nodes, AdminQuestion question, CancellationToken cancellationToken)
