@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Node.Services;
 
 namespace ShardForge;
@@ -18,6 +19,9 @@ public sealed partial class ShardForgeCluster
     internal ServiceBoard Services => _database?.Services ?? _node.Services;
 
     internal string? LentDatabase => _database?.Name;
+
+    /// <summary>Whether every copy that has clients of a SignalR hub is in that hub's roster.</summary>
+    internal bool HasHubRosters => _client.Context.Features.IsAgreed(FeatureLevels.HubRosters);
 
     internal ShardForgeCluster Lend() => _isLent ? this : new(this, database: null);
 

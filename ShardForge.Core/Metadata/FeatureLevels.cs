@@ -56,6 +56,12 @@ internal static class FeatureLevels
     /// </summary>
     public const int IcuChanges = Release08;
 
+    /// <summary>The record of the default database's last drop, which outdates its cached values.</summary>
+    public const int DefaultDatabaseDrops = Release08;
+
+    /// <summary>The list of the copies that have clients of a SignalR hub, in which those of version 0.7 are missing.</summary>
+    public const int HubRosters = Release08;
+
     /// <summary>The highest level that this build supports.</summary>
     public const int Supported = Release08;
 

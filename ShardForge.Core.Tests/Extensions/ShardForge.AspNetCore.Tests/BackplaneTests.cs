@@ -88,6 +88,34 @@ public sealed class BackplaneTests
     }
 
     [Test]
+    public async Task A_call_of_a_gone_client_fails_when_all_copies_have_denied_it([Values] bool othersHaveClients)
+    {
+        if (othersHaveClients)
+            await Client.ConnectAsync(Second);
+        Task<int> call = First.InvokeConnectionAsync<int>("gone", "ask", [], CancellationToken.None);
+        Assert.That((await Assert.ThrowsAsync<IOException>(() => call))!.Message, Is.EqualTo("Connection 'gone' does not exist."));
+    }
+
+    [Test]
+    public async Task A_call_reaches_the_client_of_a_copy_that_is_late()
+    {
+        await Client.ConnectAsync(Second);
+        await using ServiceProvider third = new ServiceCollection().AddLogging().AddSingleton(_cluster[2]).AddSignalR()
+            .AddShardForgeBackplane().Services.BuildServiceProvider();
+        Client client = await Client.ConnectAsync(First);
+        _cluster.Isolate(0);
+        Task<int> call = third.GetRequiredService<HubLifetimeManager<Relay>>()
+            .InvokeConnectionAsync<int>(client.Id, "ask", [], CancellationToken.None);
+        await Copies.UntilAsync(async () => await _cluster[1].ScanStringsAsync("aspnetcore/signalr/")
+            .AnyAsync(static each => each.Value.Contains("\"Kind\":11", StringComparison.Ordinal)));
+        _cluster.Heal();
+
+        string id = (string)(await client.ReadAsync())["invocationId"]!;
+        await First.SetConnectionResultAsync(client.Id, CompletionMessage.WithResult(id, 7));
+        Assert.That(await call, Is.EqualTo(7));
+    }
+
+    [Test]
     public async Task Sends_without_a_majority_fail_however_many_are_queued()
     {
         Client client = await Client.ConnectAsync(Second);

@@ -4,6 +4,7 @@ using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 using Microsoft.AspNetCore.OutputCaching;
 using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using ShardForge.Testing;
@@ -79,18 +80,76 @@ public sealed class CacheTests
     }
 
     [Test]
-    public async Task A_caller_loads_for_itself_when_the_one_that_it_waits_for_cancels()
+    public async Task A_load_outlives_its_first_caller_and_that_transaction()
     {
+        await OpenAsync(First);
         using CancellationTokenSource cancel = new();
-        Task<string> leader = First.GetOrCreateAsync("key", static async token =>
-        {
-            await Task.Delay(Timeout.Infinite, token);
-            return "never";
-        }, cancellationToken: cancel.Token).AsTask();
-        Task<string> follower = GetAsync(First, "own");
+        TaskCompletionSource begun = new(TaskCreationOptions.RunContinuationsAsynchronously), release = new();
+        Task first = LeadAsync();
+        await begun.Task;
+        Task<string> second = GetAsync(First, "own");
         await cancel.CancelAsync();
-        Assert.That(await follower, Is.EqualTo("own"));
-        await Assert.CatchAsync<OperationCanceledException>(() => leader);
+        await Assert.CatchAsync<OperationCanceledException>(() => first);
+        release.SetResult();
+        Assert.That(await second, Is.EqualTo("shared"));
+
+        async Task LeadAsync()
+        {
+            using TransactionScope scope = new(TransactionScopeAsyncFlowOption.Enabled);
+            await First.GetOrCreateAsync("key", async token =>
+            {
+                bool isEnlisted = Transaction.Current is not null;
+                begun.SetResult();
+                await release.Task.WaitAsync(token);
+                return await _cluster[0].GetStringAsync("missing", token) ?? (isEnlisted ? "enlisted" : "shared");
+            }, cancellationToken: cancel.Token);
+        }
+    }
+
+    [Test]
+    public async Task A_load_is_cancelled_with_its_last_caller()
+    {
+        await OpenAsync(First);
+        using CancellationTokenSource one = new(), other = new();
+        TaskCompletionSource<CancellationToken> begun = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        Task[] calls = [CallAsync(one.Token), CallAsync(other.Token)];
+        CancellationToken shared = await begun.Task;
+        await one.CancelAsync();
+        await Assert.CatchAsync<OperationCanceledException>(() => calls[0]);
+        Assert.That(shared.IsCancellationRequested, Is.False);
+        await other.CancelAsync();
+        await Assert.CatchAsync<OperationCanceledException>(() => calls[1]);
+        await Copies.UntilAsync(() => Task.FromResult(shared.IsCancellationRequested));
+        Assert.That(await GetAsync(First, "new"), Is.EqualTo("new"));
+
+        // The factory never ends, as if it ignored its token.
+        Task CallAsync(CancellationToken cancellationToken) => First.GetOrCreateAsync("key", token =>
+        {
+            begun.SetResult(token);
+            return new ValueTask<string>(new TaskCompletionSource<string>().Task);
+        }, cancellationToken: cancellationToken).AsTask();
+    }
+
+    [Test]
+    public async Task The_exception_of_a_load_reaches_only_the_callers_that_share_it()
+    {
+        await OpenAsync(First);
+        TaskCompletionSource<string> load = new();
+        Task<string> first = First.GetOrCreateAsync("key", _ => new ValueTask<string>(load.Task)).AsTask(), second = GetAsync(First, "own");
+        load.SetException(new FormatException());
+        await Assert.ThrowsAsync<FormatException>(() => first);
+        await Assert.ThrowsAsync<FormatException>(() => second);
+        Assert.That(await GetAsync(First, "new"), Is.EqualTo("new"));
+    }
+
+    [Test]
+    public async Task A_value_has_its_local_size_on_every_copy()
+    {
+        await using ServiceProvider small = new ServiceCollection().AddSingleton(_cluster[2])
+            .AddMemoryCache(static options => options.SizeLimit = 2).AddShardForgeHybridCache().Services.BuildServiceProvider();
+        await First.SetAsync("key", "a long text", new() { LocalSize = 1 });
+        await Copies.UntilAsync(async () => await GetAsync(small.GetRequiredService<HybridCache>(), "loaded") == "a long text"
+            && small.GetRequiredService<IMemoryCache>() is MemoryCache { Count: 1 });
     }
 
     [Test]
@@ -109,16 +168,12 @@ public sealed class CacheTests
     }
 
     [Test]
-    public async Task A_value_that_has_expired_by_the_clock_of_the_application_is_not_kept_in_memory()
+    public async Task A_value_expires_by_the_clock_of_the_application()
     {
         await using ServiceProvider later = new ServiceCollection().AddLogging().AddSingleton(_cluster[2])
             .AddSingleton<TimeProvider>(new HourAhead()).AddShardForgeHybridCache().Services.BuildServiceProvider();
-        HybridCache cache = later.GetRequiredService<HybridCache>();
         await First.SetAsync("key", "old");
-        Assert.That(await GetAsync(cache, "loaded"), Is.EqualTo("old"));
-
-        HybridCacheEntryOptions onlyMemory = new() { Flags = HybridCacheEntryFlags.DisableDistributedCache };
-        Assert.That(await cache.GetOrCreateAsync("key", static _ => ValueTask.FromResult("loaded"), onlyMemory), Is.EqualTo("loaded"));
+        Assert.That(await GetAsync(later.GetRequiredService<HybridCache>(), "loaded"), Is.EqualTo("loaded"));
     }
 
     [Test]
@@ -216,6 +271,14 @@ public sealed class CacheTests
         await RequestAsync(_first, "stored", policy: new WithoutLookup());
         Assert.That(await RequestAsync(_second, "rendered"), Is.EqualTo("stored"));
     }
+
+    /// <summary>Waits until the copy uses its memory. From then on, a call has joined its load when it returns its task.</summary>
+    private static Task OpenAsync(HybridCache cache) => Copies.UntilAsync(async () =>
+    {
+        HybridCacheEntryOptions local = new() { Flags = HybridCacheEntryFlags.DisableDistributedCache };
+        await cache.SetAsync("open", true, local);
+        return await cache.GetOrCreateAsync("open", static _ => ValueTask.FromResult(false), local);
+    });
 
     private static Task SeparatelyAsync(Func<Task> request)
     {

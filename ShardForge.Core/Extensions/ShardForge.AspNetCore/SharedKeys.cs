@@ -6,11 +6,13 @@ using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Logging.Abstractions;
+using ShardForge.Hosting;
 using ShardForge.Testing;
 
 namespace ShardForge.AspNetCore;
 
 /// <summary>The keys below <c>aspnetcore/</c>, which the backplane and the caches use apart from the caller's transaction.</summary>
+/// <remarks>The library's <c>CachedKeys</c> lists those that a purge deletes, and that backups leave out.</remarks>
 internal sealed class SharedKeys(IServiceProvider services)
 {
     private const int WriteAttemptsMax = 3;
@@ -28,6 +30,9 @@ internal sealed class SharedKeys(IServiceProvider services)
 
     /// <summary>The databases of the host, as a part of a key. It keeps apart the tenants of a program that runs once for each.</summary>
     public string Databases { get; } = PathOf(FindDatabases(services.GetService<IConfiguration>()));
+
+    /// <summary>Tells the databases that have those names now from earlier ones.</summary>
+    public DatabaseIdentity Identity => field ??= new(Node, Databases.Split(',').Select(Uri.UnescapeDataString));
 
     /// <summary>The application's clock, for the expiry of cached values. Waits for the cluster use the machine's, as leases do.</summary>
     public TimeProvider Time { get; } = services.GetService<TimeProvider>() ?? TimeProvider.System;
@@ -58,6 +63,16 @@ internal sealed class SharedKeys(IServiceProvider services)
         using TransactionScope apart = new(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
         return keys.Length == 0 ? []
             : await Node.GetManyAsync(keys, new ReadOptions { AtTimestamp = at }, cancellationToken).ConfigureAwait(false);
+    }
+
+    public async Task ScanAsync(string path, Action<byte[], byte[]> take, CancellationToken cancellationToken)
+    {
+        using TransactionScope apart = new(TransactionScopeOption.Suppress, TransactionScopeAsyncFlowOption.Enabled);
+        await foreach ((byte[] key, byte[] value) in Node.ScanAsync(KeyRange.Prefix(KeyOf(path)), options: null, cancellationToken)
+            .ConfigureAwait(false))
+        {
+            take(key, value);
+        }
     }
 
     /// <summary>Writes the batch exactly once, also if a leader fails meanwhile.</summary>

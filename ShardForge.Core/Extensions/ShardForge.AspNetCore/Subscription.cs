@@ -8,7 +8,9 @@ namespace ShardForge.AspNetCore;
 /// <param name="path">The prefix.</param>
 /// <param name="receive">Takes a key and its value. It must not block.</param>
 /// <param name="restart">Is called when the feed begins at the present, at first and after it has missed values.</param>
-internal sealed partial class Subscription(SharedKeys keys, string path, Action<byte[], byte[]> receive, Action restart)
+/// <param name="refresh">Reads whatever else must be as fresh as <see cref="IsCurrent"/> says.</param>
+internal sealed partial class Subscription(
+    SharedKeys keys, string path, Action<byte[], byte[]> receive, Action restart, Func<CancellationToken, Task>? refresh = null)
     : IAsyncDisposable
 {
     private static readonly TimeSpan s_pause = TimeSpan.FromMilliseconds(250), s_stalenessMax = TimeSpan.FromSeconds(5);
@@ -19,6 +21,7 @@ internal sealed partial class Subscription(SharedKeys keys, string path, Action<
     private readonly Lock _gate = new();
     private volatile Task? _loop;
     private long _completeAt;
+    private ulong _reached;
 
     /// <summary>Whether the feed has delivered every value that was written more than five seconds ago.</summary>
     /// <remarks>
@@ -26,6 +29,9 @@ internal sealed partial class Subscription(SharedKeys keys, string path, Action<
     /// When the feed reaches that position, it is complete up to the moment of the question. No clocks of two machines are compared.
     /// </remarks>
     public bool IsCurrent => Volatile.Read(ref _completeAt) is not 0 and var at && Stopwatch.GetElapsedTime(at) < s_stalenessMax;
+
+    /// <summary>The time up to which the feed has delivered, or zero before it opens.</summary>
+    public Timestamp Reached => new(Volatile.Read(ref _reached));
 
     /// <summary>Starts the feed at the first call.</summary>
     /// <returns>A task after which every write is delivered.</returns>
@@ -62,7 +68,7 @@ internal sealed partial class Subscription(SharedKeys keys, string path, Action<
             {
                 // A feed that begins at the present is complete with its first mark.
                 (long AskedAt, FeedPosition Position)? goal =
-                    position == FeedPosition.Now ? (Stopwatch.GetTimestamp(), FeedPosition.Beginning) : null;
+                    position == FeedPosition.Now ? (await RefreshAsync().ConfigureAwait(false), FeedPosition.Beginning) : null;
                 await foreach (ChangeSet set in keys.Node
                     .WatchAsync(KeyRange.Prefix(keys.KeyOf(path)), position, options: null, _stopping.Token).ConfigureAwait(false))
                 {
@@ -71,6 +77,7 @@ internal sealed partial class Subscription(SharedKeys keys, string path, Action<
                     (position, isFailing) = (set.Position, false);
                     foreach (KeyChange change in set.Changes)
                         Deliver(change);
+                    Volatile.Write(ref _reached, position.Timestamp.Value);
                     if (goal is { } reached && position >= reached.Position)
                     {
                         Volatile.Write(ref _completeAt, reached.AskedAt);
@@ -79,7 +86,10 @@ internal sealed partial class Subscription(SharedKeys keys, string path, Action<
 
                     _opened.TrySetResult();
                     if (goal is null && Stopwatch.GetElapsedTime(_completeAt) > s_checkInterval)
-                        goal = (Stopwatch.GetTimestamp(), await keys.Node.GetFeedPositionAsync(_stopping.Token).ConfigureAwait(false));
+                    {
+                        long askedAt = await RefreshAsync().ConfigureAwait(false);
+                        goal = (askedAt, await keys.Node.GetFeedPositionAsync(_stopping.Token).ConfigureAwait(false));
+                    }
                 }
             }
             catch (Exception error) when (error is ObjectDisposedException || _stopping.IsCancellationRequested)
@@ -100,6 +110,15 @@ internal sealed partial class Subscription(SharedKeys keys, string path, Action<
 
             await Task.Delay(s_pause, _stopping.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
+    }
+
+    /// <returns>The moment at which it began.</returns>
+    private async Task<long> RefreshAsync()
+    {
+        long begunAt = Stopwatch.GetTimestamp();
+        if (refresh is not null)
+            await refresh(_stopping.Token).ConfigureAwait(false);
+        return begunAt;
     }
 
     private void Deliver(KeyChange change)

@@ -1,46 +1,48 @@
-using System.Buffers;
 using System.Collections.Concurrent;
-using System.ComponentModel;
-using System.Reflection;
 using Microsoft.Extensions.Caching.Hybrid;
 using Microsoft.Extensions.Caching.Memory;
-using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
+using static Microsoft.Extensions.Caching.Hybrid.HybridCacheEntryFlags;
 
 namespace ShardForge.AspNetCore.Caching;
 
 /// <summary>A <see cref="HybridCache"/> with values in memory and in the cluster, which hears of the removals of all copies.</summary>
 /// <remarks>
-/// .NET's own implementation reads the removal time of a tag once and keeps it, so no <c>IDistributedCache</c> can tell it of another
-/// copy's removal. Here every value has two more tags, its own key and <c>*</c>, so each kind of removal is a new version of a tag.
+/// Every value has two more tags, its own key and <c>*</c>, so each kind of removal is a new version of a tag.
+/// <para>.NET's implementation cannot do the local part. It keeps a value whose key or tag was removed during the load, and answers later
+/// callers from that load. With a second level, it reads the removal time of a tag only once. Without one, it ignores the flags for that
+/// level, so calls that differ in them would share a load. A seeded test compares the two instead, call by call.</para>
 /// </remarks>
 internal sealed partial class ClusterHybridCache : HybridCache, IAsyncDisposable, IDisposable
 {
-    private static readonly TimeSpan s_defaultExpiration = TimeSpan.FromMinutes(5), s_openPatience = TimeSpan.FromSeconds(1);
-    private static readonly Guid s_all = TagOf("*");
+    private const string Wildcard = "*";
+
+    private static readonly TimeSpan s_openPatience = TimeSpan.FromSeconds(1);
+    private static readonly Guid s_all = TagOf(Wildcard);
 
     private readonly SharedKeys _keys;
-    private readonly IServiceProvider _services;
     private readonly IMemoryCache _memory;
     private readonly HybridCacheOptions _options;
+    private readonly EntrySettings _defaults;
+    private readonly Serializers _serializers;
     private readonly TaggedStore _store;
     private readonly Subscription _feed;
     private readonly Removals _removals = new();
-    private readonly ConcurrentDictionary<Type, object> _serializers = new();
-    private readonly ConcurrentDictionary<(string Key, HybridCacheEntryFlags Flags), TaskCompletionSource<Entry?>> _loads = new();
+    private readonly SharedLoads<(string Key, Type Type, HybridCacheEntryFlags Flags, Guid? Databases), Entry> _loads = new();
 
     // The versions that this copy is writing or has written, and that the feed has yet to deliver.
     private readonly ConcurrentDictionary<Guid, bool> _ownVersions = new();
 
     public ClusterHybridCache(SharedKeys keys, IServiceProvider services, IMemoryCache memory, IOptions<HybridCacheOptions> options)
     {
-        (_keys, _services, _memory, _options, _store) = (keys, services, memory, options.Value, new TaggedStore(keys, "hybrid-cache"));
+        (_keys, _memory, _options, _store) = (keys, memory, options.Value, new TaggedStore(keys, "hybrid-cache"));
+        (_defaults, _serializers) = (EntrySettings.Default.With(_options.DefaultEntryOptions), new Serializers(services));
         _feed = new Subscription(keys, _store.TagsPath, Hear, () =>
         {
             _ownVersions.Clear();
             _removals.Add(s_all);
-        });
+        }, token => keys.Identity.ReadAsync(token).AsTask());
     }
 
     public override ValueTask<T> GetOrCreateAsync<TState, T>(string key, TState state,
@@ -52,31 +54,30 @@ internal sealed partial class ClusterHybridCache : HybridCache, IAsyncDisposable
         Func<TState, HybridCacheEntryContext, CancellationToken, ValueTask<T>> factory, HybridCacheEntryOptions? options = null,
         IEnumerable<string>? tags = null, CancellationToken cancellationToken = default)
     {
-        ArgumentNullException.ThrowIfNull(key);
-        HybridCacheEntryFlags flags = FlagsOf(options?.Flags);
+        EntrySettings settings = _defaults.With(options);
+        cancellationToken.ThrowIfCancellationRequested();
+        if (!IsCacheable(key))
+        {
+            return settings.Has(DisableUnderlyingData) ? default!
+                : await factory(state, new HybridCacheEntryContext(options), cancellationToken).ConfigureAwait(false);
+        }
+
+        long askedAt = _removals.Now;
+        Guid[]? all = null;
         while (true)
         {
-            cancellationToken.ThrowIfCancellationRequested();
-            if (!flags.HasFlag(HybridCacheEntryFlags.DisableLocalCacheRead) && _feed.IsCurrent
-                && _memory.TryGetValue(new MemoryKey(key), out Entry? kept) && !_removals.HasAnySince(kept!.LoadedAt, kept.Tags))
+            Guid? databases = await IdentifyAsync(!settings.Has(DisableDistributedCache), cancellationToken).ConfigureAwait(false);
+            if (!settings.Has(DisableLocalCacheRead) && _feed.IsCurrent && _memory.Get(new MemoryKey(key)) is Entry<T> kept
+                && databases is not null && kept.Origin.Databases == databases && !IsRemoved(kept.Origin))
             {
-                return Read<T>(kept);
+                return Read(kept);
             }
-
-            // Concurrent callers share one load (stampede protection). If its caller cancels, the next one loads with its own token.
-            long askedAt = _removals.Now;
-            TaskCompletionSource<Entry?> own = new(TaskCreationOptions.RunContinuationsAsynchronously);
-            TaskCompletionSource<Entry?> load = _loads.GetOrAdd((key, flags), own);
-            if (load == own)
-                return await LeadAsync(key, state, factory, new HybridCacheEntryContext(options), tags, own, cancellationToken)
-                    .ConfigureAwait(false);
 
             // A load that began before a removal must not answer a call that began after it.
-            if (await load.Task.WaitAsync(cancellationToken).ConfigureAwait(false) is { } shared
-                && (shared.LoadedAt >= askedAt || !_removals.HasAnySince(shared.LoadedAt, shared.Tags)))
-            {
-                return Read<T>(shared);
-            }
+            Request<TState, T> request = new(key, state, factory, options, all ??= TagsOf(key, tags), databases);
+            Entry loaded = await JoinAsync(request, settings, cancellationToken).ConfigureAwait(false);
+            if (loaded.Origin.LoadedAt >= askedAt || !IsRemoved(loaded.Origin))
+                return Read((Entry<T>)loaded);
         }
     }
 
@@ -84,24 +85,34 @@ internal sealed partial class ClusterHybridCache : HybridCache, IAsyncDisposable
         IEnumerable<string>? tags = null, CancellationToken cancellationToken = default)
     {
         ArgumentNullException.ThrowIfNull(key);
-        await OpenFeedAsync(cancellationToken).ConfigureAwait(false);
-        HybridCacheEntryContext context = new(options);
+        EntrySettings settings = _defaults.With(options);
         Guid[] all = TagsOf(key, tags);
-        byte[] bytes = Serialize(value);
-        bool fits = Fits(key, bytes);
+        byte[] bytes = Serialize(value, settings);
+        bool isCacheable = IsCacheable(key);
+        Guid? databases = await IdentifyAsync(needsCluster: false, cancellationToken).ConfigureAwait(false);
         long before = _removals.Now;
-        TagVersion version = new(all[0], Guid.NewGuid());
-        WriteBatch batch = new();
-        if (fits && !FlagsOf(context.Flags).HasFlag(HybridCacheEntryFlags.DisableDistributedCacheWrite))
+        if (!settings.Has(DisableDistributedCacheWrite))
         {
-            TagVersion[] others = await _store.ReadAsync(all[1..], at: null, cancellationToken).ConfigureAwait(false);
-            _store.PutValue(batch, key, bytes, [version, .. others], ExpirationOf(context));
+            TagVersion version = new(all[0], Guid.NewGuid());
+            WriteBatch batch = new();
+            if (isCacheable && Fits(bytes))
+            {
+                databases = await _keys.Identity.ReadAsync(cancellationToken).ConfigureAwait(false);
+                TagVersion[] versions = [version, .. await _store.ReadAsync(all[1..], at: null, cancellationToken).ConfigureAwait(false)];
+                DateTimeOffset expiresAt = _keys.Time.GetUtcNow() + settings.Expiration;
+                _store.PutValue(batch, key, new TaggedValue(bytes, versions, databases.Value, expiresAt, options?.LocalSize));
+            }
+
+            await WriteVersionsAsync(batch, [version], cancellationToken).ConfigureAwait(false);
+        }
+        else if (settings.Has(DisableLocalCacheWrite))
+        {
+            return;
         }
 
         // The value stays in memory unless somebody else has removed or set it meanwhile.
-        await WriteVersionsAsync(batch, [version], cancellationToken).ConfigureAwait(false);
-        if (_removals.Replace(version.Tag, before, all) is { } setAt && fits)
-            Keep(key, new Entry(bytes, all, setAt), context, ExpirationOf(context));
+        if (_removals.Replace(all[0], before, all) is { } setAt && isCacheable)
+            Keep(key, EntryOf(value, bytes, new Origin(all, setAt, databases)), bytes.Length, settings);
     }
 
     public override ValueTask RemoveAsync(string key, CancellationToken cancellationToken = default) =>
@@ -122,92 +133,114 @@ internal sealed partial class ClusterHybridCache : HybridCache, IAsyncDisposable
 
     private static Guid TagOf(string tag) => TaggedStore.Hash($"tag {tag}");
 
-    private static Guid TagOfKey(string key) => TaggedStore.Hash($"key {key}");
-
-    private static Guid[] TagsOf(string key, IEnumerable<string>? tags) =>
-        [TagOfKey(key), .. (tags ?? []).Select(TagOf).Prepend(s_all).Distinct()];
-
-    /// <summary>Loads a value, and passes it to the callers that wait. They get null if they have to load for themselves.</summary>
-    private async Task<T> LeadAsync<TState, T>(string key, TState state,
-        Func<TState, HybridCacheEntryContext, CancellationToken, ValueTask<T>> factory, HybridCacheEntryContext context,
-        IEnumerable<string>? tags, TaskCompletionSource<Entry?> load, CancellationToken cancellationToken)
+    private static Guid TagOfKey(string key)
     {
-        HybridCacheEntryFlags flags = FlagsOf(context.Flags);
-        Entry? entry = null;
+        ArgumentNullException.ThrowIfNull(key);
+        return TaggedStore.Hash($"key {key}");
+    }
+
+    private static Guid[] TagsOf(string key, IEnumerable<string>? tags)
+    {
+        string[] given = [.. tags ?? []];
+        return Array.Exists(given, static tag => string.IsNullOrWhiteSpace(tag) || tag == Wildcard)
+            ? throw new ArgumentException($"A value's tag must not be empty, or {Wildcard}, which stands for all values.", nameof(tags))
+            : [TagOfKey(key), s_all, .. given.Select(TagOf).Distinct()];
+    }
+
+    private static Entry<T> EntryOf<T>(T value, ReadOnlyMemory<byte> bytes, Origin origin) =>
+        Serializers.IsImmutable<T>() ? new(origin, value, Bytes: default) : new(origin, Instance: default!, bytes);
+
+    /// <summary>Returns the id of the databases, which the feed keeps fresh while it is current, or null if it cannot be read.</summary>
+    private async ValueTask<Guid?> IdentifyAsync(bool needsCluster, CancellationToken cancellationToken)
+    {
+        // Whatever is loaded before the feed opens is dropped from memory then.
+        if (!_feed.IsCurrent)
+        {
+            await _feed.OpenAsync().WaitAsync(s_openPatience, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            cancellationToken.ThrowIfCancellationRequested();
+        }
+
+        Guid? known = _keys.Identity.Known;
+        if (_feed.IsCurrent ? known is not null : !needsCluster)
+            return known;
         try
         {
-            await OpenFeedAsync(cancellationToken).ConfigureAwait(false);
-            long begunAt = _removals.Now;
-            Guid[] all = TagsOf(key, tags);
-            (TaggedValue? stored, TagVersion[]? versions) = await ReadClusterAsync(key, all, flags, cancellationToken)
-                .ConfigureAwait(false);
-            if (stored is not null)
-            {
-                entry = new Entry(stored.Bytes, Array.ConvertAll(stored.Tags, static each => each.Tag), begunAt);
-                Keep(key, entry, context, stored.ExpiresAt - _keys.Time.GetUtcNow());
-                return Read<T>(entry);
-            }
-
-            if (flags.HasFlag(HybridCacheEntryFlags.DisableUnderlyingData))
-                return default!;
-            T value = await factory(state, context, cancellationToken).ConfigureAwait(false);
-            entry = new Entry(Serialize(value), all, begunAt);
-            if (Fits(key, entry.Bytes))
-            {
-                Keep(key, entry, context, ExpirationOf(context));
-                if (versions is not null && !FlagsOf(context.Flags).HasFlag(HybridCacheEntryFlags.DisableDistributedCacheWrite))
-                    await ShareAsync(key, entry, versions, ExpirationOf(context), cancellationToken).ConfigureAwait(false);
-            }
-
-            return value;
+            return await _keys.Identity.ReadAsync(cancellationToken).ConfigureAwait(false);
         }
-        catch (Exception error) when (!cancellationToken.IsCancellationRequested)
+        catch (ShardForgeException error)
         {
-            // There may be no other caller to observe it.
-            load.SetException(error);
-            _ = load.Task.Exception;
-            throw;
+            _store.ReportBypass(error);
+            return null;
         }
-        finally
+    }
+
+    private Task<Entry> JoinAsync<TState, T>(Request<TState, T> request, EntrySettings settings, CancellationToken cancellationToken) =>
+        _loads.RunAsync(
+            (request.Key, typeof(T), settings.Flags, request.Databases), token => LoadAsync(request, settings, token), cancellationToken);
+
+    private async Task<Entry> LoadAsync<TState, T>(Request<TState, T> request, EntrySettings settings, CancellationToken cancellationToken)
+    {
+        (Origin origin, Timestamp heardUpTo) = (new(request.Tags, _removals.Now, request.Databases), _feed.Reached);
+        DateTimeOffset begunAt = _keys.Time.GetUtcNow();
+        (TaggedValue? stored, TagVersion[]? versions) = await ReadClusterAsync(request.Key, origin, settings, cancellationToken)
+            .ConfigureAwait(false);
+        if (stored is not null)
+            return KeepStored<T>(request.Key, stored, origin, settings);
+        if (settings.Has(DisableUnderlyingData))
+            return new Entry<T>(origin, Instance: default!, Bytes: default);
+
+        HybridCacheEntryContext context = new(request.Options);
+        T value = await request.Factory(request.State, context, cancellationToken).ConfigureAwait(false);
+        EntrySettings chosen = _defaults.With(context);
+        byte[] bytes = Serialize(value, chosen);
+        Entry<T> entry = EntryOf(value, bytes, origin);
+        Keep(request.Key, entry, bytes.Length, chosen);
+
+        // The factory may have allowed the write that its call has disabled. Then the versions from before the load are still to be read.
+        bool readsLate = settings.Has(DisableDistributedCacheWrite) && _feed.IsCurrent && !heardUpTo.IsZero;
+        if (chosen.Has(DisableDistributedCacheWrite) || origin.Databases is not { } databases || (versions is null && !readsLate)
+            || !Fits(bytes))
         {
-            _loads.TryRemove((key, flags), out _);
-            load.TrySetResult(entry);
+            return entry;
         }
+
+        try
+        {
+            versions ??= await _store.ReadAsync(origin.Tags, heardUpTo, cancellationToken).ConfigureAwait(false);
+            TaggedValue shared = new(bytes, versions, databases, begunAt + chosen.Expiration, context.LocalSize);
+            if ((_keys.Identity.Known ?? await _keys.Identity.ReadAsync(cancellationToken).ConfigureAwait(false)) == databases)
+                await _keys.WriteAsync(_store.PutValue(new WriteBatch(), request.Key, shared), cancellationToken).ConfigureAwait(false);
+        }
+        catch (ShardForgeException error)
+        {
+            _store.ReportBypass(error);
+        }
+
+        return entry;
     }
 
     /// <returns>The value, or else the versions to store a new one with. Without a cluster there is neither.</returns>
     private async Task<(TaggedValue?, TagVersion[]?)> ReadClusterAsync(
-        string key, Guid[] tags, HybridCacheEntryFlags flags, CancellationToken cancellationToken)
+        string key, Origin origin, EntrySettings settings, CancellationToken cancellationToken)
     {
+        if (origin.Databases is not { } databases)
+            return default;
         try
         {
-            if (!flags.HasFlag(HybridCacheEntryFlags.DisableDistributedCacheRead)
-                && await _store.GetAsync(key, cancellationToken).ConfigureAwait(false) is { } stored)
+            if (!settings.Has(DisableDistributedCacheRead)
+                && await _store.GetAsync(key, databases, cancellationToken).ConfigureAwait(false) is { } stored
+                && stored.ExpiresAt > _keys.Time.GetUtcNow() && Fits(stored.Bytes))
             {
                 return (stored, null);
             }
 
-            return (flags & (HybridCacheEntryFlags.DisableDistributedCacheWrite | HybridCacheEntryFlags.DisableUnderlyingData))
-                != HybridCacheEntryFlags.None
-                ? default : (null, await _store.ReadAsync(tags, at: null, cancellationToken).ConfigureAwait(false));
+            return settings.Has(DisableDistributedCacheWrite) || settings.Has(DisableUnderlyingData)
+                ? default : (null, await _store.ReadAsync(origin.Tags, at: null, cancellationToken).ConfigureAwait(false));
         }
         catch (ShardForgeException error)
         {
             _store.ReportBypass(error);
             return default;
-        }
-    }
-
-    private async Task ShareAsync(string key, Entry entry, TagVersion[] versions, TimeSpan lifetime, CancellationToken cancellationToken)
-    {
-        try
-        {
-            await _keys.WriteAsync(_store.PutValue(new WriteBatch(), key, entry.Bytes.Span, versions, lifetime), cancellationToken)
-                .ConfigureAwait(false);
-        }
-        catch (ShardForgeException error)
-        {
-            _store.ReportBypass(error);
         }
     }
 
@@ -256,86 +289,79 @@ internal sealed partial class ClusterHybridCache : HybridCache, IAsyncDisposable
     private void Hear(byte[] key, byte[] version)
     {
         if (!_ownVersions.TryRemove(new Guid(version), out _))
-            _removals.Add(TaggedStore.TagOf(key));
+            _removals.Add(TaggedStore.HashIn(key));
     }
 
-    // Whatever is loaded before the feed opens is dropped from memory then.
-    private async Task OpenFeedAsync(CancellationToken cancellationToken) =>
-        await _feed.OpenAsync().WaitAsync(s_openPatience, cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    private bool IsRemoved(Origin origin) => _removals.HasAnySince(origin.LoadedAt, origin.Tags);
 
-    private void Keep(string key, Entry entry, HybridCacheEntryContext context, TimeSpan left)
+    private Entry<T> KeepStored<T>(string key, TaggedValue stored, Origin origin, EntrySettings settings)
     {
-        HybridCacheEntryOptions? defaults = _options.DefaultEntryOptions;
-        TimeSpan wanted = context.LocalCacheExpiration ?? context.Expiration ?? defaults?.LocalCacheExpiration ?? left;
-        TimeSpan lifetime = wanted < left ? wanted : left;
-        if (lifetime <= TimeSpan.Zero || FlagsOf(context.Flags).HasFlag(HybridCacheEntryFlags.DisableLocalCacheWrite))
+        Entry<T> entry = EntryOf(Serializers.IsImmutable<T>() ? _serializers.Deserialize<T>(stored.Bytes) : default!, stored.Bytes,
+            origin with { Tags = Array.ConvertAll(stored.Tags, static each => each.Tag) });
+        TimeSpan left = stored.ExpiresAt - _keys.Time.GetUtcNow();
+        Keep(key, entry, stored.Bytes.Length, settings with
+        {
+            LocalExpiration = left < settings.LocalExpiration ? left : settings.LocalExpiration,
+            LocalSize = stored.LocalSize ?? settings.LocalSize,
+        });
+        return entry;
+    }
+
+    // A value that is removed already must not replace the one that was set during its load.
+    private void Keep(string key, Entry entry, int bytes, EntrySettings settings)
+    {
+        if (settings.LocalExpiration <= TimeSpan.Zero || settings.Has(DisableLocalCacheWrite) || IsRemoved(entry.Origin))
             return;
         _memory.Set(new MemoryKey(key), entry, new MemoryCacheEntryOptions
         {
-            AbsoluteExpirationRelativeToNow = lifetime,
-            Size = context.LocalSize ?? defaults?.LocalSize ?? entry.Bytes.Length,
+            AbsoluteExpirationRelativeToNow = settings.LocalExpiration,
+            Size = settings.LocalSize ?? bytes - Serializers.MarkerBytes,
         });
     }
 
-    private bool Fits(string key, ReadOnlyMemory<byte> bytes)
+    private T Read<T>(Entry<T> entry) => entry.Bytes.IsEmpty ? entry.Instance : _serializers.Deserialize<T>(entry.Bytes);
+
+    // An immutable value needs its bytes only for the cluster, or to have a size in memory.
+    private byte[] Serialize<T>(T value, EntrySettings settings) => Serializers.IsImmutable<T>()
+        && settings.Has(DisableDistributedCacheWrite) && (settings.Has(DisableLocalCacheWrite) || settings.LocalSize is not null)
+            ? [] : _serializers.Serialize(value);
+
+    private bool IsCacheable(string? key)
     {
-        bool fits = key.Length <= _options.MaximumKeyLength && bytes.Length <= _options.MaximumPayloadBytes;
+        if (!string.IsNullOrWhiteSpace(key) && key.Length <= _options.MaximumKeyLength && !key.AsSpan().ContainsAnyInRange('\0', '\x1f'))
+            return true;
+        LogInvalidKey(_keys.Logger, key?.Length ?? 0, _options.MaximumKeyLength);
+        return false;
+    }
+
+    private bool Fits(ReadOnlyMemory<byte> bytes)
+    {
+        bool fits = bytes.Length - Serializers.MarkerBytes <= _options.MaximumPayloadBytes;
         if (!fits)
-            LogTooLarge(_keys.Logger, bytes.Length, key.Length, _options.MaximumPayloadBytes, _options.MaximumKeyLength);
+            LogTooLarge(_keys.Logger, bytes.Length - Serializers.MarkerBytes, _options.MaximumPayloadBytes);
         return fits;
     }
 
-    private HybridCacheEntryFlags FlagsOf(HybridCacheEntryFlags? given) =>
-        given ?? _options.DefaultEntryOptions?.Flags ?? HybridCacheEntryFlags.None;
+    [LoggerMessage(13004, LogLevel.Warning,
+        "A value of {Bytes} bytes is not shared with the other copies, because MaximumPayloadBytes is {BytesMax}")]
+    private static partial void LogTooLarge(ILogger logger, int bytes, long bytesMax);
 
-    private TimeSpan ExpirationOf(HybridCacheEntryContext context) =>
-        context.Expiration ?? _options.DefaultEntryOptions?.Expiration ?? s_defaultExpiration;
+    [LoggerMessage(13006, LogLevel.Warning, "A value is not cached, because its key of {Characters} characters is blank, has a control "
+        + "character, or is longer than MaximumKeyLength, which is {CharactersMax}")]
+    private static partial void LogInvalidKey(ILogger logger, int characters, int charactersMax);
 
-    // The first byte tells null from an empty text, which the serializers of strings and arrays cannot.
-    private byte[] Serialize<T>(T value)
-    {
-        if (value is null)
-            return [0];
-        ArrayBufferWriter<byte> writer = new();
-        SerializerOf<T>().Serialize(value, writer);
-        return [1, .. writer.WrittenSpan];
-    }
-
-    private T Read<T>(Entry entry)
-    {
-        if (entry.Instance is T shared)
-            return shared;
-        T value = entry.Bytes.Span[0] == 0 ? default! : SerializerOf<T>().Deserialize(new ReadOnlySequence<byte>(entry.Bytes[1..]));
-        if (Sharing<T>.IsImmutable)
-            entry.Instance = value;
-        return value;
-    }
-
-    private IHybridCacheSerializer<T> SerializerOf<T>() => (IHybridCacheSerializer<T>)_serializers.GetOrAdd(typeof(T),
-        static (type, services) => services.GetService<IHybridCacheSerializer<T>>()
-            ?? services.GetServices<IHybridCacheSerializerFactory>().Reverse()
-                .Select(static factory => factory.TryCreateSerializer(out IHybridCacheSerializer<T>? made) ? made : null)
-                .FirstOrDefault(static made => made is not null)
-            ?? throw new InvalidOperationException($"HybridCache has no serializer for {type}. Add one with AddSerializer."),
-        _services);
-
-    [LoggerMessage(13004, LogLevel.Warning, "A value of {Bytes} bytes with a key of {Characters} characters is not cached. "
-        + "MaximumPayloadBytes is {BytesMax}, and MaximumKeyLength is {CharactersMax}")]
-    private static partial void LogTooLarge(ILogger logger, int bytes, int characters, long bytesMax, int charactersMax);
+    /// <summary>What a value depends on: its tags, the counter of <see cref="Removals"/> from before its load, and its databases.</summary>
+    private readonly record struct Origin(Guid[] Tags, long LoadedAt, Guid? Databases);
 
     /// <summary>Keeps the cache's keys apart from those that the application has in its <see cref="IMemoryCache"/>.</summary>
     private sealed record MemoryKey(string Key);
 
-    /// <summary>A value in memory, with the counter of <see cref="Removals"/> from before its load.</summary>
-    private sealed record Entry(ReadOnlyMemory<byte> Bytes, Guid[] Tags, long LoadedAt)
-    {
-        public object? Instance { get; set; }
-    }
+    private sealed record Request<TState, T>(string Key, TState State,
+        Func<TState, HybridCacheEntryContext, CancellationToken, ValueTask<T>> Factory, HybridCacheEntryOptions? Options, Guid[] Tags,
+        Guid? Databases);
 
-    /// <summary>As in .NET's implementation, callers get one instance only of a type that cannot change.</summary>
-    private static class Sharing<T>
-    {
-        public static bool IsImmutable { get; } = typeof(T) == typeof(string) || typeof(T).IsPrimitive
-            || (typeof(T).IsSealed && typeof(T).GetCustomAttribute<ImmutableObjectAttribute>() is { Immutable: true });
-    }
+    private abstract record Entry(Origin Origin);
+
+    /// <summary>A value in memory: the bytes from which each caller gets a copy, or else the instance that all callers share.</summary>
+    private sealed record Entry<T>(Origin Origin, T Instance, ReadOnlyMemory<byte> Bytes) : Entry(Origin);
 }

@@ -3,6 +3,9 @@ using Microsoft.AspNetCore.OutputCaching;
 
 namespace ShardForge.AspNetCore.Caching;
 
+/// <summary>The time of the cluster, and the id of the application's databases, before a response is rendered.</summary>
+internal sealed record RequestStart(Timestamp At, Guid Databases);
+
 /// <summary>Gives each request whose response may be cached a timestamp of the cluster from before that response is rendered.</summary>
 /// <remarks>
 /// It is the last base policy, because the store does not see every such request: some share the lookup of another, and some have none.
@@ -11,8 +14,8 @@ namespace ShardForge.AspNetCore.Caching;
 internal sealed class RequestTimestamps(SharedKeys keys, IHttpContextAccessor requests) : IOutputCachePolicy
 {
     /// <summary>The timestamp of the current request, or null if it has none. The task fails if the cluster has not answered.</summary>
-    public Task<Timestamp>? Current =>
-        requests.HttpContext is { } http && http.Items.TryGetValue(this, out object? taken) ? (Task<Timestamp>?)taken : null;
+    public Task<RequestStart>? Current =>
+        requests.HttpContext is { } http && http.Items.TryGetValue(this, out object? taken) ? (Task<RequestStart>?)taken : null;
 
     /// <summary>Takes the timestamp at a lookup, if the application's <see cref="IOutputCachePolicyProvider"/> omits this policy.</summary>
     public Task RequireAsync() => Current
@@ -32,13 +35,14 @@ internal sealed class RequestTimestamps(SharedKeys keys, IHttpContextAccessor re
     private static bool HasPolicy(EndpointMetadataCollection? metadata) =>
         metadata?.GetMetadata<IOutputCachePolicy>() is not null || metadata?.GetMetadata<OutputCacheAttribute>() is not null;
 
-    private Task<Timestamp> TakeAsync(HttpContext http)
+    private Task<RequestStart> TakeAsync(HttpContext http)
     {
-        Task<Timestamp> taken = ReadAsync(http.RequestAborted);
+        Task<RequestStart> taken = ReadAsync(http.RequestAborted);
         http.Items[this] = taken;
         return taken;
     }
 
-    private async Task<Timestamp> ReadAsync(CancellationToken cancellationToken) =>
-        (await keys.Node.GetFeedPositionAsync(cancellationToken).ConfigureAwait(false)).Timestamp;
+    private async Task<RequestStart> ReadAsync(CancellationToken cancellationToken) =>
+        new((await keys.Node.GetFeedPositionAsync(cancellationToken).ConfigureAwait(false)).Timestamp,
+            await keys.Identity.ReadAsync(cancellationToken).ConfigureAwait(false));
 }

@@ -39,12 +39,12 @@ internal sealed class Backplane : IAsyncDisposable
         _writer = SharedKeys.StartLoop(WriteAsync);
     }
 
-    /// <summary>Completes when this copy receives whatever is sent from then on.</summary>
-    public async Task OpenAsync(CancellationToken cancellationToken)
+    /// <summary>Completes when this copy receives whatever is sent from then on, and the others know that.</summary>
+    public async Task OpenAsync(Task announced, CancellationToken cancellationToken)
     {
         try
         {
-            await _feed.OpenAsync().WaitAsync(s_feedPatience, cancellationToken).ConfigureAwait(false);
+            await Task.WhenAll(_feed.OpenAsync(), announced).WaitAsync(s_feedPatience, cancellationToken).ConfigureAwait(false);
         }
         catch (TimeoutException error)
         {

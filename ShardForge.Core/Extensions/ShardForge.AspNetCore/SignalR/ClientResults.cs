@@ -10,10 +10,12 @@ namespace ShardForge.AspNetCore.SignalR;
 /// <remarks>
 /// The client's copy does not know the result's type, so it passes the result on as raw bytes, and the caller parses them. While it waits,
 /// the caller asks whether any copy still has the call. None has if the connection never existed, or its copy has died.
+/// A silent copy may only be slow, so silence ends the call late. It ends at once when each copy of the roster has denied the connection.
 /// </remarks>
-internal sealed class ClientResults(Backplane backplane, IReadOnlyList<IHubProtocol> protocols)
+internal sealed class ClientResults(Backplane backplane, Roster roster, LocalClients clients, IReadOnlyList<IHubProtocol> protocols)
 {
     private static readonly TimeSpan s_probeInterval = TimeSpan.FromSeconds(3), s_silenceMax = TimeSpan.FromSeconds(12);
+    private static readonly TimeSpan s_firstProbe = TimeSpan.FromMilliseconds(250);
 
     private readonly ConcurrentDictionary<string, Call> _calls = new(StringComparer.Ordinal);
 
@@ -32,17 +34,20 @@ internal sealed class ClientResults(Backplane backplane, IReadOnlyList<IHubProto
         try
         {
             await send(id).ConfigureAwait(false);
-            for (call.Hear(); !await call.WaitAsync(s_probeInterval, cancellationToken).ConfigureAwait(false);)
+            call.Hear();
+            if (!await call.WaitAsync(s_firstProbe, cancellationToken).ConfigureAwait(false) && clients.Find(connectionId) is null)
+                await Task.WhenAny(call.Result.Task, SearchAsync(call, id, connectionId, cancellationToken)).ConfigureAwait(false);
+            while (!await call.WaitAsync(s_probeInterval, cancellationToken).ConfigureAwait(false))
             {
                 if (IsAsked(id))
                     continue;
                 if (call.Silence > s_silenceMax)
-                    throw new IOException($"Connection '{connectionId}' does not exist.");
+                    throw new IOException($"Connection '{connectionId}' does not exist, or its copy does not answer.");
                 await backplane.SendAsync(new Envelope(EnvelopeKind.Probe, []) { Name = id }, cancellationToken).ConfigureAwait(false);
             }
 
             if (await call.Result.Task.ConfigureAwait(false) is not { } result)
-                throw new IOException($"Connection '{connectionId}' disconnected.");
+                throw new IOException($"Connection '{connectionId}' {(call.IsDenied ? "does not exist" : "disconnected")}.");
             (string protocol, byte[] bytes) = result.Single();
             ReadOnlySequence<byte> input = new(bytes);
             if (!protocols.First(each => each.Name == protocol)
@@ -72,6 +77,10 @@ internal sealed class ClientResults(Backplane backplane, IReadOnlyList<IHubProto
     {
         if (envelope.Kind == EnvelopeKind.Probe && IsAsked(envelope.Name!))
             _ = TellAsync(EnvelopeKind.Waiting, envelope.Name!);
+        else if (envelope is { Kind: EnvelopeKind.Probe, Targets: [var asked] } && roster.IsJoined && clients.Find(asked) is null)
+            _ = TellAsync(EnvelopeKind.Absent, envelope.Name!, targets: [roster.Self]);
+        else if (envelope.Kind == EnvelopeKind.Absent)
+            _calls.GetValueOrDefault(envelope.Name!)?.NoteAbsent(envelope.Targets[0]);
         else if (envelope.Kind == EnvelopeKind.Waiting)
             _calls.GetValueOrDefault(envelope.Name!)?.Hear();
         else if (envelope.Kind == EnvelopeKind.Result)
@@ -80,10 +89,23 @@ internal sealed class ClientResults(Backplane backplane, IReadOnlyList<IHubProto
             _asked.TryRemove(envelope.Name!, out _);
     }
 
-    // If an answer cannot be sent, the caller fails for the silence. If a cancellation cannot, the call ends with its connection.
-    private async Task TellAsync(EnvelopeKind kind, string id, Dictionary<string, byte[]>? messages = null)
+    // A copy joins the roster before it takes a connection, and sends a client's result before it forgets that client.
+    private async Task SearchAsync(Call call, string id, string connectionId, CancellationToken cancellationToken)
     {
-        Envelope envelope = new(kind, []) { Name = id, Messages = messages };
+        if (await roster.ListOthersAsync(cancellationToken).ConfigureAwait(false) is not { } copies)
+            return;
+        call.Expect(copies);
+        if (!call.Result.Task.IsCompleted)
+        {
+            await backplane.SendAsync(new Envelope(EnvelopeKind.Probe, [connectionId]) { Name = id }, cancellationToken)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        }
+    }
+
+    // If an answer cannot be sent, the caller fails for the silence. If a cancellation cannot, the call ends with its connection.
+    private async Task TellAsync(EnvelopeKind kind, string id, Dictionary<string, byte[]>? messages = null, string[]? targets = null)
+    {
+        Envelope envelope = new(kind, targets ?? []) { Name = id, Messages = messages };
         if (_calls.ContainsKey(id))
             Receive(envelope);
         else
@@ -94,10 +116,28 @@ internal sealed class ClientResults(Backplane backplane, IReadOnlyList<IHubProto
     {
         private long _heardAt;
 
+        // The copies that may have the connection, or null if they are not known.
+        private volatile ConcurrentDictionary<string, bool>? _candidates;
+
         /// <summary>The client's completion message by the name of its protocol, or null if the client has disconnected.</summary>
         public TaskCompletionSource<Dictionary<string, byte[]>?> Result { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
         public TimeSpan Silence => Stopwatch.GetElapsedTime(Volatile.Read(ref _heardAt));
+
+        public bool IsDenied => _candidates is { IsEmpty: true };
+
+        public void Expect(IEnumerable<string> copies)
+        {
+            _candidates = new(copies.Select(static copy => KeyValuePair.Create(copy, true)), StringComparer.Ordinal);
+            if (IsDenied)
+                Result.TrySetResult(null);
+        }
+
+        public void NoteAbsent(string copy)
+        {
+            if (_candidates?.TryRemove(copy, out _) == true && IsDenied)
+                Result.TrySetResult(null);
+        }
 
         public void Hear() => Volatile.Write(ref _heardAt, Stopwatch.GetTimestamp());
 

@@ -17,6 +17,7 @@ internal sealed class ClusterHubLifetimeManager<THub> : HubLifetimeManager<THub>
     private readonly IHubProtocol[] _protocols;
     private readonly LocalClients _clients;
     private readonly Backplane _backplane;
+    private readonly Roster _roster;
     private readonly ClientResults _results;
 
     public ClusterHubLifetimeManager(SharedKeys keys, BackplaneScope scope, IHubProtocolResolver resolver, IOptions<HubOptions> common,
@@ -27,12 +28,13 @@ internal sealed class ClusterHubLifetimeManager<THub> : HubLifetimeManager<THub>
         _clients = new LocalClients(keys.Logger);
         string path = $"{(scope.Database is { } given ? SharedKeys.PathOf([given]) : keys.Databases)}/{typeof(THub)}";
         _backplane = new Backplane(keys, path, Receive, () => _clients.CloseAll("this copy was cut off for too long"));
-        _results = new ClientResults(_backplane, _protocols);
+        _roster = new Roster(keys, path);
+        _results = new ClientResults(_backplane, _roster, _clients, _protocols);
     }
 
     public override async Task OnConnectedAsync(HubConnectionContext connection)
     {
-        await _backplane.OpenAsync(connection.ConnectionAborted).ConfigureAwait(false);
+        await _backplane.OpenAsync(_roster.JoinAsync(), connection.ConnectionAborted).ConfigureAwait(false);
         _clients.Add(connection);
 
         // SignalR awaits a hub method before it reports the disconnection, and that method may be waiting for this client's result.
@@ -111,7 +113,7 @@ internal sealed class ClusterHubLifetimeManager<THub> : HubLifetimeManager<THub>
         return type is not null;
     }
 
-    public ValueTask DisposeAsync() => _backplane.DisposeAsync();
+    public ValueTask DisposeAsync() => new(Task.WhenAll(_backplane.DisposeAsync().AsTask(), _roster.DisposeAsync().AsTask()));
 
     public void Dispose() => DisposeAsync().AsTask().GetAwaiter().GetResult();
 

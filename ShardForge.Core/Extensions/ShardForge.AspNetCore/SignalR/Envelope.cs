@@ -24,6 +24,9 @@ internal enum EnvelopeKind
 
     /// <summary>The caller no longer waits for the result.</summary>
     Cancel = 10,
+
+    /// <summary>The copy in the targets does not have the connection that a probe had in its targets.</summary>
+    Absent = 11,
 }
 
 /// <summary>One message between the copies.</summary>

@@ -1,3 +1,4 @@
+using ShardForge.Metadata;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
 using ShardForge.Sql.Ddl;
@@ -17,12 +18,13 @@ namespace ShardForge.Sql.Session.Databases;
 /// <remarks>
 /// The database itself remains, because the tool is connected to it as <c>postgres</c>. DROP removes its contents and writes a marker row
 /// (table 60) in one commit. While the marker exists, the cluster's name is unknown as a database. CREATE deletes the marker.
+/// DROP also writes a second row, which stays. It has the id of the transaction, so a cache can tell the new database from the old one.
 /// </remarks>
 internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
 {
     private static readonly Table s_marker = SystemTables.Define(60, "database_dropped", 1, ("only", SqlTypes.Int4));
-    private static readonly SqlValue[] s_row = [SqlValue.From(0L)];
-    private static readonly byte[] s_key = s_marker.Storage.KeyOf(s_row);
+    private static readonly SqlValue[] s_row = [SqlValue.From(0L)], s_lastDrop = [SqlValue.From(1L)];
+    private static readonly byte[] s_key = s_marker.Storage.KeyOf(s_row), s_lastDropKey = s_marker.Storage.KeyOf(s_lastDrop);
 
     private readonly TransactionStore _store = context.Store;
 
@@ -31,6 +33,10 @@ internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
 
     public static async ValueTask<bool> IsDroppedAsync(StoreClient client, CancellationToken cancellationToken) =>
         (await client.Context.Reads.AskAsync(s_key, readAt: null, cancellationToken).ConfigureAwait(false)).Value is not null;
+
+    /// <summary>Returns bytes that differ after each drop, or null before the first one.</summary>
+    public static async ValueTask<byte[]?> ReadLastDropAsync(StoreClient client, CancellationToken cancellationToken) =>
+        (await client.Context.Reads.AskAsync(s_lastDropKey, readAt: null, cancellationToken).ConfigureAwait(false)).Value;
 
     /// <summary>Returns whether the database is dropped, and keeps that so until the transaction ends.</summary>
     public async ValueTask<bool> LockIsDroppedAsync() =>
@@ -54,6 +60,8 @@ internal sealed class DefaultDatabase(SqlSession session, DdlContext context)
         // Deleting the catalog row of the schema "public" resets the schema to its state in a new database.
         _store.Put(CatalogRows.OfSchema(CatalogImage.PublicSchema, 0).Key, null);
         _store.Put(s_key, s_marker.Storage.ValueOf(s_row, _store.Id));
+        if (_store.Client.Context.Features.IsAgreed(FeatureLevels.DefaultDatabaseDrops))
+            _store.Put(s_lastDropKey, s_marker.Storage.ValueOf(s_lastDrop, _store.Id));
         session.Notices.Discard();
         DdlContext last = await context.ReloadAsync().ConfigureAwait(false);
         foreach (DefaultAccessKey key in last.Catalog.Security.Defaults.Keys)
