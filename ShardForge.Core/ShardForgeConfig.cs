@@ -228,8 +228,9 @@ public sealed partial record ShardForgeConfig
     public TimeSpan OperationTimeout { get; init; } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// How long a stopping node may spend on moving replicas away, if shards would otherwise lose their majority. Keep it below the time
-    /// after which the process is killed. Zero, which moves nothing, to a day. Default 20 s. See <c>docs/scaling.md</c>.
+    /// How long a stopping node may spend on moving replicas away, if shards would otherwise lose their majority, and on waiting for
+    /// the copies that stop with it. Keep it below the time after which the process is killed. Zero, which waits for nothing, to a day.
+    /// Default 20 s. See <c>docs/hosting.md</c>.
     /// </summary>
     public TimeSpan StopTimeout { get; init; } = TimeSpan.FromSeconds(20);
 

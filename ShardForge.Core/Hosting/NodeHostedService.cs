@@ -33,7 +33,7 @@ internal sealed class NodeHostedService(IServiceProvider provider, ShardForgeHos
     {
         // If the application is stopping already, its callbacks may still be running on another thread.
         _wasStoppedDirectly = !_applicationStopping.IsCancellationRequested;
-        _own?.Node.Departure.Begin();
+        _own?.Node.BeginStop();
         return Task.CompletedTask;
     }
 

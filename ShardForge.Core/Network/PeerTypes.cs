@@ -77,6 +77,9 @@ internal enum PeerService : ushort
     /// <summary>The end of a node's log, which its peers remember.</summary>
     LogEnds = 51,
 
+    /// <summary>How far a node's stop has come.</summary>
+    StopPhases = 52,
+
     /// <summary>The version of a node's ICU library.</summary>
     IcuVersion = 53,
 }

@@ -113,6 +113,7 @@ internal sealed class NodeRuntime
         _bringUp = new BringUp(_core, _maps, _replicas, _folders, _faults, StartLoops);
         _list = new StorageListWatch(_core);
         Departure = new Departure(_core);
+        CommonStop = new CommonStop(_core);
         _pool.OnFault = StopItself;
     }
 
@@ -171,6 +172,8 @@ internal sealed class NodeRuntime
     public ReplicaFolders Folders => _folders;
 
     public Departure Departure { get; }
+
+    public CommonStop CommonStop { get; }
 
     public MetadataService Metadata => _core.Metadata;
 
@@ -303,6 +306,7 @@ internal sealed class NodeRuntime
         _status = new StatusReport(
             _core, _maps, _replicas, _faults, Router, _readiness, _snapshotWatch, _quiet.Written, Monitor.Problems, Monitor.Upgrade);
         _splits = new ShardSplits(_core, _maps, _replicas, Router, Transactions);
+        _core.Network.Register(PeerService.StopPhases, CommonStop);
         _core.Network.Register(PeerService.Shard,
             new ShardService(Config.NodeId, _replicas, shardLink, metadata.Learn, Config.TimeProvider)
             {
@@ -617,6 +621,13 @@ internal sealed class NodeRuntime
 
     // ---- stop
 
+    /// <summary>Prepares the stop of a node whose host has begun to stop. The node goes on serving the host's last requests.</summary>
+    public void BeginStop()
+    {
+        CommonStop.Begin();
+        Departure.Begin();
+    }
+
     /// <summary>
     /// Stops the node gracefully: transfers leadership, then stops the components in reverse order. All callers await the same shutdown.
     /// </summary>
@@ -702,6 +713,7 @@ internal sealed class NodeRuntime
     private async Task LeaveAsync()
     {
         await _core.EndStepAsync("replica moves", Departure.RunAsync).ConfigureAwait(false);
+        await _core.EndStepAsync("other hosts", () => CommonStop.ReachAsync(StopPhase.Drained)).ConfigureAwait(false);
 
         // Acknowledged transactions are already decided; draining their cleanup only saves other nodes from resolving their locks.
         using CancellationTokenSource limit = new(s_drainLimit);
@@ -716,6 +728,7 @@ internal sealed class NodeRuntime
         if (!_core.IsClient)
             await Transactions.LockLease!.GiveUpAsync().ConfigureAwait(false);
         _administration.SaveEvents();
+        await _core.EndStepAsync("other nodes", () => CommonStop.ReachAsync(StopPhase.Done)).ConfigureAwait(false);
     }
 
     private Task EndAsync(ShardReplica shard) => _core.EndStepAsync($"shard {shard.Shard}", shard.DisposeAsync);

@@ -10,6 +10,10 @@ internal static partial class MembershipEvents
             + "Start this node again with its data directory to bring them back")]
     public static partial void LogLeavesShardsDown(this ILogger logger, string node, string shards);
 
+    [LoggerMessage(EventId = 1082, Level = LogLevel.Information,
+        Message = "Node {Node} stays while these nodes stop, because they need it for a majority: {Peers}")]
+    public static partial void LogStaysForPeers(this ILogger logger, string node, string peers);
+
     [LoggerMessage(EventId = 1205, Level = LogLevel.Error,
         Message = "Node {Node} has stopped because an exception of the hosted service {Service} stopped its host. If that happens on "
             + "other copies too, the cluster loses its majority and the database is down. To keep the host running, set "
