@@ -33,6 +33,9 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
     /// <summary>Whether the actions run in the order of the joined rows, which row triggers can observe.</summary>
     public bool KeepsOrder { get; init; }
 
+    /// <summary>Whether the statement draws from a sequence, so that the inserts of all branches run in the order of the rows.</summary>
+    public bool DrawsNumbers { get; init; }
+
     /// <summary>Whether no action gives up a unique value, so that a subscriber can apply them in any order.</summary>
     private bool AreIndependent => !target.Table.Indexes.Any(static index => index.IsExclusion)
         && steps.All(static step => step.Change is null or InsertNode or PartitionInsertNode or UpdateNode { KeepsUniqueKeys: true });
@@ -116,7 +119,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
             yield break;
         }
 
-        foreach ((MergeStep step, List<SqlValue[]> some) in KeepsOrder || isPublished ? InOrder(open, chosen) : InGroups(chosen))
+        foreach ((MergeStep step, List<SqlValue[]> some) in KeepsOrder || isPublished ? InOrder(open, chosen) : InGroups(open, chosen))
         {
             run.KeepResult(step.Rows, some);
             await foreach (List<SqlValue[]> rows in step.Change!.ReadAsync(run, seed).ConfigureAwait(false))
@@ -134,7 +137,7 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         using RecordOrder order = TransactionJournal.BeginOrder(run.Transaction, run.Context.Server!.Catalog)!;
         Dictionary<SqlValue[], int> positions = joined.Index().ToDictionary(static each => each.Item, static each => each.Index);
         List<SqlValue[]> changed = [];
-        foreach ((MergeStep step, List<SqlValue[]> some) in InGroups(chosen))
+        foreach ((MergeStep step, List<SqlValue[]> some) in InGroups(joined, chosen))
         {
             run.KeepResult(step.Rows, some.ToList());
             await foreach (List<SqlValue[]> rows in step.Change!.ReadAsync(run, seed).ConfigureAwait(false))
@@ -166,12 +169,13 @@ internal sealed class MergeNode(PlanNode source, LockedTable target, RowRecheck 
         return runs;
     }
 
-    private IEnumerable<(MergeStep, List<SqlValue[]>)> InGroups(List<(SqlValue[] Row, MergeStep Step)> chosen)
+    private IEnumerable<(MergeStep, List<SqlValue[]>)> InGroups(List<SqlValue[]> joined, List<(SqlValue[] Row, MergeStep Step)> chosen)
     {
         // Run deletes and updates first, because they free unique values that inserts may need.
-        return steps.Where(static step => step.Change is not null)
+        return steps.Where(step => step.Change is not null && (step.IsMatched || !DrawsNumbers))
             .OrderBy(static step => Deletes(step) ? 0 : step.IsMatched ? 1 : 2)
-            .Select(step => (step, chosen.Where(each => ReferenceEquals(each.Step, step)).Select(static each => each.Row).ToList()));
+            .Select(step => (step, chosen.Where(each => ReferenceEquals(each.Step, step)).Select(static each => each.Row).ToList()))
+            .Concat(DrawsNumbers ? InOrder(joined, chosen.FindAll(static each => !each.Step.IsMatched)) : []);
     }
 
     private static SqlException AffectedTwice() => new(SqlState.CardinalityViolation, "MERGE command cannot affect row a second time")

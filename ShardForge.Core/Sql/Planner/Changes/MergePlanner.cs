@@ -99,6 +99,7 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         MergeNode node = new(rows, RecheckPlanner.Describe(target.Item), recheck, steps)
         {
             KeepsOrder = Array.Exists(triggers, static set => set is { HasBeforeRow: true } or { HasAfterRow: true }),
+            DrawsNumbers = plan.Sequences.Draws,
             SourceTables = keepsTarget ? source.Tables : null,
         };
         PlanNode change = TriggerPlanner.Around(node, triggers);
@@ -217,6 +218,10 @@ internal sealed class MergePlanner(PlanContext plan, Merge merge)
         };
         OutputColumn[] given = [.. values.Where(static value => value is not DefaultValue)
             .Select(value => new OutputColumn("value", plan.Expressions.Bind(value, scope)))];
+
+        // The branches are chosen one after the other, but numbers have to be drawn in the order of the rows.
+        if (SequenceBatch.FindCalls(scope.Subqueries).Length > 0)
+            rows = SubqueryBinder.Apply(rows, scope);
         InsertPlanner planner = new(plan)
         {
             CopiedRows = new QueryPlan(rows, given, IsCorrelated: false),
