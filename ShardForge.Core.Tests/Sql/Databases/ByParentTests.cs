@@ -39,6 +39,9 @@ public sealed class ByParentTests
         insert into orders (status, customer) select 1, nullif(i % 20, 0) from generate_series(1, 100) i
         """;
 
+    // Only a table with a foreign key has a pool.
+    private const string Pooled = "(id serial primary key, t int references t)";
+
     private const string Option = "alter database {0} colocation by_parent";
 
     private ShardForgeTestCluster _cluster = null!;
@@ -187,7 +190,7 @@ public sealed class ByParentTests
     [Test]
     public async Task R291_Setval_empties_the_pools_of_all_nodes()
     {
-        await using ShardForgeConnection connection = await CreateAsync("colocation by_parent", "create table t (id serial primary key)");
+        await using ShardForgeConnection connection = await CreateAsync("colocation by_parent", $"create table t {Pooled}");
         for (int node = 0; node < _cluster.Count; node++)
             await _cluster[node].RunInAsync(_database, "insert into t default values");
         await connection.RunAsync("insert into t select generate_series(1, 500) on conflict do nothing; select setval('t_id_seq', 500)");
@@ -200,7 +203,7 @@ public sealed class ByParentTests
     public async Task R77_An_insert_that_waits_for_a_restart_takes_no_number_from_the_old_pool()
     {
         await using ShardForgeConnection writer = await CreateAsync("colocation by_parent",
-            "create table t (id serial primary key)", "insert into t default values");
+            $"create table t {Pooled}", "insert into t default values");
         await using ShardForgeConnection owner = await _cluster[0].Sql.ForDatabase(_database).OpenConnectionAsync();
         (int waiter, int blocker) = (await writer.PidAsync(), await owner.PidAsync());
         await owner.RunAsync("begin; alter sequence t_id_seq restart with 1001");
@@ -217,11 +220,12 @@ public sealed class ByParentTests
     [Category("Slow")]
     public async Task R291_A_busy_table_keeps_its_pool_beside_very_many_others()
     {
-        await using ShardForgeConnection connection = await CreateAsync("colocation by_parent", "create table t (id serial primary key)");
+        await using ShardForgeConnection connection = await CreateAsync("colocation by_parent", $"create table t {Pooled}");
         for (int round = 0; round < 21; round++)
         {
             int[] tables = [.. Enumerable.Range(50 * round, 50)];
-            await connection.RunAsync(string.Join(';', tables.Select(static i => $"create table t{i} (id serial primary key)")));
+            await connection.RunAsync(
+                string.Join(';', tables.Select(static i => $"create table t{i} (id serial primary key, t int references t{i})")));
             await connection.RunAsync(string.Join(';', tables.Select(static i => $"insert into t{i} default values")));
             await connection.RunAsync("begin; insert into t default values; commit");
         }
@@ -233,7 +237,7 @@ public sealed class ByParentTests
     public async Task R75_Other_numbers_keep_the_order_of_their_calls()
     {
         await using ShardForgeConnection connection = await CreateAsync("colocation by_parent",
-            "create table t (id serial primary key, n serial); create table own (id serial primary key) with (colocation = false)");
+            "create table t (id serial primary key, n serial)", $"create table own {Pooled} with (colocation = false)");
         for (int i = 1; i <= 6; i++)
         {
             Assert.That(await _cluster[i % 3].RunInAsync(_database,

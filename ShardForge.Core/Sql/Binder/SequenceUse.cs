@@ -16,6 +16,8 @@ internal sealed class SequenceUse
     /// <summary>Whether a trigger fires for each row before the next is begun, and may see its numbers or draw others.</summary>
     public bool IsWatched { get; set; }
 
+    public bool Reads(uint sequence) => _read is not null && (_read.Contains(0) || _read.Contains(sequence));
+
     public void NoteDraw(uint sequence)
     {
         if (_drawnEarlier is not null && (sequence == 0 || _drawnEarlier.Contains(0) || _drawnEarlier.Contains(sequence)))

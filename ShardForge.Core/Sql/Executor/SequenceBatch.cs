@@ -33,7 +33,9 @@ internal readonly struct SequenceBatch : IDisposable
     }
 
     /// <summary>Returns the sequence if the step is a call of <c>nextval</c> with a constant name, and otherwise null.</summary>
-    private static uint? SequenceOf(Subquery step) => (step.Query.Node as NextValueNode)?.Oid ?? (step.Query.Node as SequenceNode)?.NextOf;
+    /// <remarks>A key with a pool needs no request, and its number must not overtake those that a batch has drawn for later rows.</remarks>
+    private static uint? SequenceOf(Subquery step) =>
+        step.Query.Node is NextValueNode { Pooled: null } next ? next.Oid : (step.Query.Node as SequenceNode)?.NextOf;
 
     public void Dispose() => _sequences?.EndBatch();
 }

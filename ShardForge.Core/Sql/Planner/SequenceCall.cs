@@ -5,6 +5,7 @@ using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Sessions;
 using ShardForge.Sql.Executor.Changes;
 using ShardForge.Sql.Executor.Operators;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -67,10 +68,18 @@ internal static class SequenceCall
             IsCorrelated: false);
     }
 
+    /// <summary>Returns the key, if a column of a table that the statement changes gets its numbers from a pool.</summary>
+    public static PooledKey? FindPooled(PlanContext plan, Column column) => column.SequenceId is null ? null : plan.Targets
+        .Select(id => plan.Catalog.FindTable(id) is { } table ? PooledKey.Of(plan.Catalog, table) : null)
+        .FirstOrDefault(key => key?.Column == column);
+
     public static SlotValue BindDefault(PlanContext plan, Column column, Scope scope)
     {
         SlotValue value = new(SqlTypes.Int8, TypeModifier.None, plan.Layout.Allocate());
-        NextValueNode node = new(plan.Catalog.GetSequence(column.SequenceId!.Value), column.Identity == IdentityKind.None, value.Slot);
+        NextValueNode node = new(plan.Catalog.GetSequence(column.SequenceId!.Value), column.Identity == IdentityKind.None, value.Slot)
+        {
+            Pooled = FindPooled(plan, column),
+        };
         QueryPlan query = new(node, [new OutputColumn("nextval", value)], IsCorrelated: true);
         plan.NeedsLocks = true;
         plan.Sequences.NoteDraw(node.Oid);

@@ -34,7 +34,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     /// <summary>For each column, its sequence, or null if it has none.</summary>
     public required Sequence?[] Sequences { get; init; }
 
-    /// <summary>The key column that gets its number from this node's pool, after all other columns, or null (R291).</summary>
+    /// <summary>The key column that gets its number from this node's pool, after the row's values, or null (R291).</summary>
     public PooledKey? Pooled { get; init; }
 
     public required RowConstraints Rules { get; init; }
@@ -173,17 +173,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
     /// <summary>Gives a row from <see cref="EvaluateOne"/> its numbers and generated columns, and checks it.</summary>
     public async ValueTask CompleteAsync(SqlValue[] row, SqlValue[] source, StatementRun run)
     {
-        for (int i = 0; i < row.Length; i++)
-        {
-            if (Values[i] is null && Sequences[i] is { } sequence && i != Pooled?.Ordinal)
-            {
-                row[i] = Casts.ToInteger(
-                    await run.Sequences!.NextAsync(sequence, run.Cancellation).ConfigureAwait(false), Table.Columns[i].Type);
-            }
-        }
-
-        if (Pooled is not null)
-            await TakePooledAsync(row, run).ConfigureAwait(false);
+        await DrawAsync(row, first: 0, run).ConfigureAwait(false);
         Rules.Generate(row, source, run);
         Rules.CopyToSlots(row, source);
         Rules.Check(row, source, run);
@@ -407,7 +397,7 @@ internal sealed class InsertNode : PlanNode, IRowChange
                 row[i] = value.Evaluate(source, run);
             else if (Table.Columns[i].IsHidden)
                 row[i] = SqlValue.From(run.Store.NextRowId());
-            else if (i != Pooled?.Ordinal)
+            else if (Pooled is null || i < Pooled.Ordinal)
                 return NumberAsync(row, i, source, run);
         }
 
@@ -423,14 +413,22 @@ internal sealed class InsertNode : PlanNode, IRowChange
 
     private async ValueTask<SqlValue[]> NumberLastAsync(SqlValue[] row, SqlValue[] source, StatementRun run)
     {
-        await TakePooledAsync(row, run).ConfigureAwait(false);
+        await DrawAsync(row, Pooled!.Ordinal, run).ConfigureAwait(false);
         return Generate(row, source, run);
     }
 
-    private async ValueTask TakePooledAsync(SqlValue[] row, StatementRun run)
+    // The columns draw from left to right, because lastval shows the last of them.
+    private async ValueTask DrawAsync(SqlValue[] row, int first, StatementRun run)
     {
-        long number = await run.Sequences!.NextAsync(Pooled!, row, run, run.Cancellation).ConfigureAwait(false);
-        row[Pooled!.Ordinal] = Casts.ToInteger(number, Table.Columns[Pooled.Ordinal].Type);
+        for (int i = first; i < row.Length; i++)
+        {
+            if (Values[i] is not null || Sequences[i] is not { } sequence)
+                continue;
+            ValueTask<long> number = i == Pooled?.Ordinal
+                ? run.Sequences!.NextAsync(new NewKey(Pooled, row, run.Transaction), run, run.Cancellation)
+                : run.Sequences!.NextAsync(sequence, run.Cancellation);
+            row[i] = Casts.ToInteger(await number.ConfigureAwait(false), Table.Columns[i].Type);
+        }
     }
 
     private async ValueTask<SqlValue[]> NumberAsync(SqlValue[] row, int at, SqlValue[] source, StatementRun run)

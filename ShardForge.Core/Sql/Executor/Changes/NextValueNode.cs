@@ -1,6 +1,7 @@
 using ShardForge.Sql.Binder;
 using ShardForge.Sql.Catalog;
 using ShardForge.Sql.Catalog.Security;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Types;
 
 namespace ShardForge.Sql.Executor.Changes;
@@ -13,6 +14,9 @@ internal sealed class NextValueNode(Sequence sequence, bool needsPrivilege, int 
 {
     public uint Oid => Oids.Of(sequence.Id);
 
+    /// <summary>The column, if it gets its numbers from this node's pool (R291).</summary>
+    public PooledKey? Pooled { get; init; }
+
     public override IEnumerable<(int Slot, SqlType Type)> Outputs => [(slot, SqlTypes.Int8)];
 
     public override string Describe() => "nextval";
@@ -22,7 +26,9 @@ internal sealed class NextValueNode(Sequence sequence, bool needsPrivilege, int 
         if (needsPrivilege)
             Authorization.Check(run.Context, sequence.Id, Privileges.Usage | Privileges.Update);
         SqlValue[] row = Copy(seed);
-        row[slot] = SqlValue.From(await run.Sequences!.NextAsync(sequence, run.Cancellation).ConfigureAwait(false));
+        ValueTask<long> number = Pooled is null ? run.Sequences!.NextAsync(sequence, run.Cancellation)
+            : run.Sequences!.NextAsync(new NewKey(Pooled, Row: null, run.Transaction), run, run.Cancellation);
+        row[slot] = SqlValue.From(await number.ConfigureAwait(false));
         yield return [row];
     }
 }

@@ -93,7 +93,7 @@ internal sealed class InsertPlanner(PlanContext plan)
             IsCopy = CopiedRows is not null,
             Values = values,
             Sequences = sequences,
-            Pooled = PooledKey.Of(table, i => values[i] is null && table.Columns[i].SequenceId is not null ? sequences[i] : null),
+            Pooled = PooledKey.Of(plan.Catalog, table) is { } key && values[key.Ordinal] is null ? key : null,
             Rules = rules,
             Checks = checks,
             Triggers = new TriggerPlanner(plan).Bind(table, TriggerType.Insert),
@@ -229,7 +229,7 @@ internal sealed class InsertPlanner(PlanContext plan)
         if (plan.Sequences.Draws)
             Array.ForEach(missing, column => BindDefault(column, new Scope(outer: null)));
         if ((plan.Sequences.ReadCount == readCount && !plan.ChangesSettings) || insert.OverridesSystemValue == false
-            || !Array.Exists(missing, static each => each.SequenceId > 0 || each.Default is not null))
+            || !Array.Exists(missing, static each => each.SequenceId > 0 || each.Default is not null) || MayDrawKeyLast(missing))
         {
             return list;
         }
@@ -244,6 +244,21 @@ internal sealed class InsertPlanner(PlanContext plan)
             (values[i], isGiven[i]) = (value, true);
 
         return SubqueryBinder.Apply(new SingleRowNode(), scope);
+    }
+
+    /// <summary>Whether a pooled key may wait for its parent, because the list cannot tell, as in <c>(currval('parents'))</c>.</summary>
+    private bool MayDrawKeyLast(Column[] missing)
+    {
+        if (plan.Sequences.Draws || plan.CallsVolatileRoutine
+            || !Array.Exists(missing, column => SequenceCall.FindPooled(plan, column) is not null)
+            || Array.Exists(missing, column => column.SequenceId is { } id && plan.Sequences.Reads(Oids.Of(id))))
+        {
+            return false;
+        }
+
+        Scope trial = new(outer: null);
+        Array.ForEach(missing, column => _changes.BindDefault(column, trial));
+        return trial.Subqueries.Count == 0;
     }
 
     private PlanNode BindValues(IReadOnlyList<Column> columns, int[] ordinals, ValuesBody body, Insert insert, Scope around,

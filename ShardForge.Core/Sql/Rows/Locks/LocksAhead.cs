@@ -42,8 +42,10 @@ internal sealed class LocksAhead(TransactionStore store, SessionSequences? seque
     }
 
     /// <summary>Returns the number that a listed row will get from this node's pool, or null if that has to be filled first.</summary>
-    public long? PeekNumber(PooledKey key, SqlValue[] row) => !TryAdd(new TableLock(key.Sequence.Id, TableLockMode.RowExclusive)) ? null
-        : PeekNumber(key.Sequence) ?? sequences?.TryDrawAhead(key, row);
+    /// <remarks>Numbers are used in the order in which they are drawn, so none is taken ahead of those that the request draws.</remarks>
+    public long? PeekNumber(PooledKey key, SqlValue[] row) =>
+        _numbered is not null || !TryAdd(new TableLock(key.Sequence.Id, TableLockMode.RowExclusive)) ? null
+        : PeekNumber(key.Sequence) ?? sequences?.TryDrawAhead(new NewKey(key, row, store));
 
     /// <summary>Whether the lock request can itself draw the number for such a key. This takes the lock on the sequence.</summary>
     public bool CanDraw([NotNullWhen(true)] NumberedKey? key) =>

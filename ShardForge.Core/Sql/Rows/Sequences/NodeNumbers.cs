@@ -1,8 +1,12 @@
 using System.Buffers.Binary;
 using System.Collections.Concurrent;
+using System.Collections.Immutable;
 using System.Diagnostics;
 using System.Diagnostics.CodeAnalysis;
+using System.Runtime.InteropServices;
 using ShardForge.Routing;
+using ShardForge.Sql.Catalog;
+using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Types;
 using ShardForge.Transactions;
 using ShardForge.Transactions.Locks;
@@ -18,7 +22,7 @@ internal sealed class NodeNumbers
     // parents' leader needs the numbers of its own shards alone, which only a wide column can afford.
     private const int NarrowAllowance = 2, WideAllowance = 4, LeaderAllowance = 256;
 
-    private readonly ConcurrentDictionary<(uint Database, long Table), Entry> _pools = new();
+    private readonly ConcurrentDictionary<(uint Database, long Sequence), Entry> _pools = new();
     private readonly TransactionContext _context;
     private readonly ClusterSequences _sequences;
 
@@ -32,11 +36,11 @@ internal sealed class NodeNumbers
         });
     }
 
-    /// <summary>What a pool rests on. A node may have missed a <c>setval</c> under an earlier lock lease, or in another epoch.</summary>
-    private readonly record struct Basis(SequenceRule Rule, ulong Lease, long Storage, Guid? Epoch);
+    /// <summary>What a pool rests on. A node may have missed a <c>setval</c> under an earlier lock lease.</summary>
+    private readonly record struct Basis(SequenceRule Rule, ulong Lease);
 
     [SuppressMessage("Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
-    private sealed class Entry(Basis basis)
+    private sealed class Entry(Basis basis, ImmutableDictionary<long, (long Storage, Guid? Epoch)> tables)
     {
         public Basis Basis => basis;
 
@@ -45,28 +49,43 @@ internal sealed class NodeNumbers
         public NumberPool Pool { get; } = new();
 
         public SemaphoreSlim Drawing { get; } = new(1, 1);
+
+        public static Entry For(Basis basis, Table table) => new(basis, ImmutableDictionary<long, (long, Guid?)>.Empty
+            .Add(table.Id, (table.StorageId, table.Epoch)));
+
+        // Several tables may share a sequence. In another epoch of a table, a setval may not have been announced.
+        public bool Serves(Basis now, Table table) =>
+            now == basis && tables.TryGetValue(table.Id, out (long, Guid?) known) && known == (table.StorageId, table.Epoch);
+
+        /// <summary>Returns this entry if it serves a table, and otherwise one with a new pool.</summary>
+        public Entry Renew(Basis now, Table table) => Serves(now, table) ? this
+            : now == basis ? new(now, tables.SetItem(table.Id, (table.StorageId, table.Epoch))) : For(now, table);
     }
 
-    /// <summary>Takes the number for a row whose other columns are known, or returns null if that needs a request.</summary>
-    public long? TryTake(PooledKey key, SequenceRule newest, SqlValue[] row) => Get(key, newest).Pool.TryTake(PlaceOf(key, row));
+    /// <summary>Takes the number for a row, or returns null if that needs a request.</summary>
+    public long? TryTake(NewKey key, SequenceRule newest) => TryTake(Get(key.Column, newest).Pool, key);
 
     /// <returns>Null if the sequence is exhausted.</returns>
-    public async ValueTask<long?> TakeAsync(PooledKey key, SequenceRule newest, SqlValue[] row, CancellationToken cancellationToken)
+    public async ValueTask<long?> TakeAsync(NewKey key, SequenceRule newest, CancellationToken cancellationToken)
     {
-        (Entry entry, ParentPlace? place) = (Get(key, newest), PlaceOf(key, row));
-        if (entry.Pool.TryTake(place) is { } ready)
+        Entry entry = Get(key.Column, newest);
+        NumberPool pool = entry.Pool;
+        if (TryTake(pool, key) is { } ready)
             return ready;
         await entry.Drawing.WaitAsync(cancellationToken).ConfigureAwait(false);
         try
         {
             long? number;
-            while ((number = entry.Pool.TryTake(place)) is null)
+            while ((number = TryTake(pool, key)) is null)
             {
+                long dropCount = pool.DropCount;
                 NumberRun block = await _sequences
-                    .TakeAsync(key.Sequence, SequenceScope.Committed, entry.Pool.BlockSize, cancellationToken).ConfigureAwait(false);
+                    .TakeAsync(key.Column.Sequence, SequenceScope.Committed, pool.BlockSize, cancellationToken).ConfigureAwait(false);
                 if (block.Count == 0)
-                    return entry.Pool.TryTakeLeftover();
-                entry.Pool.Add(block);
+                    return null;
+                pool.IsNearEnd = newest.After(new SequenceState(block.Last, IsCalled: true)).Count <= NumberPool.NumbersMax;
+                if (!pool.TryAdd(block, dropCount))
+                    return block.First;
             }
 
             return number;
@@ -76,6 +95,9 @@ internal sealed class NodeNumbers
             entry.Drawing.Release();
         }
     }
+
+    /// <summary>Drops the pool's numbers after a draw from the sequence itself, so that this node gives no earlier one.</summary>
+    public void NoteDirectDraw(Sequence sequence) => _pools.GetValueOrDefault((sequence.Database.Number, sequence.Id))?.Pool.Drop();
 
     /// <summary>Returns when no transaction can commit a number that it takes later from an earlier pool of a sequence.</summary>
     public Task ForgetEverywhereAsync(long stateId)
@@ -95,9 +117,9 @@ internal sealed class NodeNumbers
     // The sequence may have been altered since the key was planned (R77).
     private Entry Get(PooledKey key, SequenceRule newest)
     {
-        Basis basis = new(newest, _context.LockLease?.Current ?? 0, key.Table.StorageId, key.Table.Epoch);
-        (uint, long) id = (key.Sequence.Database.Number, key.Table.Id);
-        if (_pools.TryGetValue(id, out Entry? known) && known.Basis == basis)
+        Basis basis = new(newest, _context.LockLease?.Current ?? 0);
+        (uint, long) id = (key.Sequence.Database.Number, key.Sequence.Id);
+        if (_pools.TryGetValue(id, out Entry? known) && known.Serves(basis, key.Table))
         {
             known.UsedAt = Stopwatch.GetTimestamp();
             return known;
@@ -112,8 +134,13 @@ internal sealed class NodeNumbers
                 _pools.TryRemove(idle);
         }
 
-        return _pools.AddOrUpdate(id, static (_, now) => new(now), static (_, old, now) => old.Basis == now ? old : new(now), basis);
+        return _pools.AddOrUpdate(id, static (_, now) => Entry.For(now.basis, now.Table),
+            static (_, old, now) => old.Renew(now.basis, now.Table), (basis, key.Table));
     }
+
+    // A pool that replaces another has only later numbers, unless the sequence was set back. So a transaction begins anew in it.
+    private long? TryTake(NumberPool pool, NewKey key) => key.Row is null ? pool.TryTakeAfterAll() : pool.TryTake(
+        PlaceOf(key.Column, key.Row), CollectionsMarshal.GetValueRefOrAddDefault(key.Store.PoolUses, pool, out _) ??= new PoolUse());
 
     private ParentPlace? PlaceOf(PooledKey key, SqlValue[] row)
     {

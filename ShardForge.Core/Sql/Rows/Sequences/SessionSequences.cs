@@ -66,6 +66,7 @@ internal sealed class SessionSequences(IRowsSession session)
     /// <summary>Keeps numbers that were just drawn for the next calls.</summary>
     public void KeepAhead(Sequence sequence, NumberRun numbers)
     {
+        Cluster.Pools.NoteDirectDraw(sequence);
         for (; numbers.Count > 0; numbers = numbers.Split(1).Left)
             _ahead.Add((sequence.StateId, numbers.First));
     }
@@ -93,14 +94,38 @@ internal sealed class SessionSequences(IRowsSession session)
     private ValueTask<NumberRun> AskAsync(Sequence sequence, long count, CancellationToken cancellationToken) =>
         Cluster.TakeAsync(sequence, ScopeOf(sequence), count, cancellationToken);
 
-    public async ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken)
+    /// <summary>Draws a number in the order of calls on all nodes (R75), as <c>nextval</c> and the columns without a pool do.</summary>
+    public ValueTask<long> NextAsync(Sequence sequence, CancellationToken cancellationToken) =>
+        NextAsync(sequence, key: null, statement: null, cancellationToken);
+
+    /// <summary>Draws the number for a key that has a pool (R291).</summary>
+    public ValueTask<long> NextAsync(NewKey key, object statement, CancellationToken cancellationToken) =>
+        NextAsync(key.Column.Sequence, key, statement, cancellationToken);
+
+    // Every number that a session sees passes here. Whichever source it has, it is above the earlier ones of its transaction.
+    private async ValueTask<long> NextAsync(Sequence sequence, NewKey? key, object? statement, CancellationToken cancellationToken)
     {
         uint oid = Oids.Of(sequence.Id);
-        (long calls, NumberRun numbers) = _expected.GetValueOrDefault(oid);
+        (long calls, NumberRun numbers) = key is null ? _expected.GetValueOrDefault(oid) : default;
         if (numbers.Count == 0)
         {
             using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
-            numbers = TakeAhead(sequence) ?? await AskAsync(sequence, Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
+            if (TakeAhead(sequence) is { } ahead)
+            {
+                numbers = ahead;
+            }
+            else if (key is { } pooled && ScopeOf(sequence) == SequenceScope.Committed)
+            {
+                SequenceRule newest = Cluster.Server.TryResolveNow(SequenceRule.Of(sequence))
+                    ?? await ResolveOnceAsync(sequence, statement!, cancellationToken).ConfigureAwait(false);
+                if (await Cluster.Pools.TakeAsync(pooled, newest, cancellationToken).ConfigureAwait(false) is { } number)
+                    numbers = new NumberRun(number, newest.Increment, 1);
+            }
+            else
+            {
+                numbers = await AskAsync(sequence, Math.Max(calls, 1), cancellationToken).ConfigureAwait(false);
+                Cluster.Pools.NoteDirectDraw(sequence);
+            }
         }
 
         if (numbers.Count == 0)
@@ -113,43 +138,19 @@ internal sealed class SessionSequences(IRowsSession session)
         if (calls > 0)
             _expected[oid] = (calls - 1, numbers.Split(1).Left);
         Shown = Shown.AfterDrawing(sequence.Id, numbers.First);
-        if (_drawn.Count < RememberedDrawsMax)
+        if (key is null && _drawn.Count < RememberedDrawsMax)
             _drawn.Add((sequence.StateId, numbers.First));
         return numbers.First;
     }
 
-    /// <summary>Takes the number for the key of a new row, whose other columns are known (R291).</summary>
-    public async ValueTask<long> NextAsync(PooledKey key, SqlValue[] row, object statement, CancellationToken cancellationToken)
+    /// <summary>Takes a number from a pool for a coming call, or returns null if that needs a request.</summary>
+    public long? TryDrawAhead(NewKey key)
     {
-        Sequence sequence = key.Sequence;
-        if (ScopeOf(sequence) == SequenceScope.Committed)
-        {
-            using CallLock held = await LockAsync(sequence, cancellationToken).ConfigureAwait(false);
-            long? taken = TakeAhead(sequence)?.First;
-            if (taken is null)
-            {
-                SequenceRule newest = Cluster.Server.TryResolveNow(SequenceRule.Of(sequence))
-                    ?? await ResolveOnceAsync(sequence, statement, cancellationToken).ConfigureAwait(false);
-                taken = await Cluster.Pools.TakeAsync(key, newest, row, cancellationToken).ConfigureAwait(false);
-            }
-
-            if (taken is { } number)
-            {
-                Shown = Shown.AfterDrawing(sequence.Id, number);
-                return number;
-            }
-        }
-
-        return await NextAsync(sequence, cancellationToken).ConfigureAwait(false);
-    }
-
-    /// <summary>Takes such a number for a coming call, or returns null if that needs a request.</summary>
-    public long? TryDrawAhead(PooledKey key, SqlValue[] row)
-    {
-        if (ScopeOf(key.Sequence) != SequenceScope.Committed || Cluster.Server.TryResolveNow(SequenceRule.Of(key.Sequence)) is not { } rule
-            || Cluster.Pools.TryTake(key, rule, row) is not { } number)
+        Sequence sequence = key.Column.Sequence;
+        if (ScopeOf(sequence) != SequenceScope.Committed || Cluster.Server.TryResolveNow(SequenceRule.Of(sequence)) is not { } rule
+            || Cluster.Pools.TryTake(key, rule) is not { } number)
             return null;
-        _ahead.Add((key.Sequence.StateId, number));
+        _ahead.Add((sequence.StateId, number));
         return number;
     }
 

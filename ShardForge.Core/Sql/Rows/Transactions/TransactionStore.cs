@@ -8,6 +8,7 @@ using ShardForge.Sql.Rows.CatalogStore;
 using ShardForge.Sql.Rows.Exclusions;
 using ShardForge.Sql.Rows.Feed;
 using ShardForge.Sql.Rows.Locks;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Rows.Transactions.Ids;
 using ShardForge.Sql.Rows.Vectors;
 using ShardForge.Sql.Syntax.Tree;
@@ -82,6 +83,9 @@ internal sealed class TransactionStore : StoreView
     public ReadIntent LikelyIntent => new(_slots, NeedsBarrier: false);
 
     public RowLocker Rows => field ??= new RowLocker(this);
+
+    /// <summary>What the transaction has taken from each pool of numbers, so that its keys rise (R291).</summary>
+    public Dictionary<NumberPool, PoolUse> PoolUses => field ??= [];
 
     public TransactionClaims Claims => _claims ??= new TransactionClaims(this);
 

@@ -6,6 +6,7 @@ using ShardForge.Sql.Executor;
 using ShardForge.Sql.Executor.Operators;
 using ShardForge.Sql.Planner;
 using ShardForge.Sql.Planner.Changes;
+using ShardForge.Sql.Rows.Sequences;
 using ShardForge.Sql.Syntax;
 using ShardForge.Sql.Syntax.Tree;
 using ShardForge.Sql.Types;
@@ -24,6 +25,7 @@ internal sealed class CopyLoader
     private readonly Column[] _columns;
     private readonly BoundExpression?[] _defaults;
     private readonly BoundExpression[] _filter;
+    private readonly PooledKey? _pooled;
     private readonly bool _refersToItself;
     private readonly int _lineSlot;
     private long _count;
@@ -32,6 +34,7 @@ internal sealed class CopyLoader
     {
         _columns = columns;
         plan.Types.HasUncheckedRows = true;
+        _pooled = PooledKey.Of(plan.Catalog, table);
         _refersToItself = plan.Catalog.TreeOf(table).Exists(each => each.ForeignKeys.Any(
             key => plan.Catalog.LineOf(each).Any(own => own.Id == key.ReferencedTable)));
         ScopeColumn[] names = [.. columns.Select(each => new ScopeColumn(plan.Layout, each.Name, each.DeclaredType, each.Modifier))];
@@ -135,9 +138,13 @@ internal sealed class CopyLoader
         return true;
     }
 
-    private async ValueTask<SqlValue> NextNumberAsync(Column column, StatementRun run) => Casts.ToInteger(
-        await run.Sequences!.NextAsync(Plan.Catalog.GetSequence(column.SequenceId!.Value), run.Cancellation).ConfigureAwait(false),
-        column.Type);
+    private async ValueTask<SqlValue> NextNumberAsync(Column column, StatementRun run)
+    {
+        ValueTask<long> number = _pooled?.Column.Id == column.Id
+            ? run.Sequences!.NextAsync(new NewKey(_pooled, Row: null, run.Transaction), run, run.Cancellation)
+            : run.Sequences!.NextAsync(Plan.Catalog.GetSequence(column.SequenceId!.Value), run.Cancellation);
+        return Casts.ToInteger(await number.ConfigureAwait(false), column.Type);
+    }
 
     private async ValueTask InsertBatchAsync(RowParser parser, StatementRun run)
     {

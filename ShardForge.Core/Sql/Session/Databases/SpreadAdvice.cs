@@ -22,7 +22,7 @@ internal static class SpreadAdvice
         return !gains ? null
             : $"Database {name} fills the CPUs of its leader, node {leader}, while other nodes idle. To let it use the whole cluster, run "
                 + $"`alter database {Identifiers.Quote(name)} colocation by_parent`. That rewrites its tables online, and needs disk space "
-                + "for a second copy. Identity and serial keys then no longer rise in the order of inserts.";
+                + "for a second copy. Identity and serial keys of related tables then no longer rise in the order of inserts.";
     }
 
     private static bool IsPlaced(Table table) => table.PrimaryKey.PlacedBy.Count > 0;
