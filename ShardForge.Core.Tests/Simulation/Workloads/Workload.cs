@@ -22,6 +22,7 @@ internal abstract class Workload
         ("orders", 3, ["crash", "partition", "check"], static _ => new OrderWorkload()),
         ("families", 2, ["pause", "freeze"], static dice => new FamilyWorkload(dice)),
         ("baskets", 2, ["pause", "freeze", "split"], static dice => new BasketWorkload(dice)),
+        ("ids", 1, ["pause", "split", "crash"], static dice => new IdWorkload(dice)),
         ("bookings", 1, ["pause", "partition"], static _ => new BookingWorkload()),
         ("freshness", 2, ["partition", "detour"], static _ => new FreshnessWorkload()),
         ("documents", 1, ["stall", "crash"], static dice => new DocumentWorkload(dice)),
