@@ -1,5 +1,6 @@
 using ShardForge.Storage;
 using ShardForge.Testing;
+using ShardForge.Tests.Consensus.NodeLog;
 using static ShardForge.Tests.Cluster.TestData;
 
 namespace ShardForge.Tests.Cluster;
@@ -32,6 +33,41 @@ public sealed class TestClusterTests
         await TestData.UntilAsync(
             () => cluster[0].GetStatus().Shards.Select(static shard => shard.LeaderNodeId).OfType<string>().Distinct().Count() == 3,
             "each node leads a shard");
+    }
+
+    [Test]
+    public async Task Nodes_that_are_only_slow_change_no_leader([Values] bool isLeaderSlow)
+    {
+        await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1 });
+        await cluster[0].PutAsync("k", "before");
+        int leader = cluster.LeaderOf(Bytes("k"));
+        Term? term = cluster[leader].Node.FindLeadership(Bytes("k"));
+
+        // A thread that gets no CPU looks like a disk that hangs.
+        HeldFileOperation[] held = [.. Enumerable.Range(0, 3).Where(node => node == leader == isLeaderSlow)
+            .Select(node => new HeldFileOperation(cluster.FilesOf(node), FileOperationKind.Flush))];
+        Task put = cluster[leader].PutAsync("k", "after").AsTask();
+        await Task.WhenAll(held.Select(static each => each.ReachedAsync()));
+        await Task.Delay(TimeSpan.FromSeconds(2));
+        Array.ForEach(held, static each => each.Release());
+        await put;
+
+        Assert.That(cluster[leader].Node.FindLeadership(Bytes("k")), Is.EqualTo(term));
+    }
+
+    [Test]
+    public async Task A_lost_leader_is_replaced_within_a_second_or_two([Values("kill", "pause", "isolate")] string fault)
+    {
+        await using ShardForgeTestCluster cluster =
+            await ShardForgeTestCluster.StartAsync(new() { ShardCount = 1, OperationTimeout = TimeSpan.FromSeconds(2) });
+        int leader = cluster.LeaderOf(Bytes("k"));
+
+        if (fault == "isolate")
+            cluster.Isolate(leader);
+        else
+            await (fault == "kill" ? cluster.KillAsync(leader) : cluster.PauseAsync(leader));
+
+        await cluster[(leader + 1) % 3].PutAsync("k", "v");
     }
 
     [Test]

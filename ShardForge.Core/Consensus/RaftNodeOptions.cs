@@ -20,6 +20,9 @@ internal sealed record RaftNodeOptions
     /// <summary>The maximum election timeout, which must be at least 1.5 times the minimum, to make split votes rare.</summary>
     public TimeSpan ElectionTimeoutUpper { get; init; } = TimeSpan.FromMilliseconds(600);
 
+    /// <summary>Lengthens the timeouts of a test cluster while it has no fault.</summary>
+    public Elections.FaultOracle Faults { get; init; } = Elections.FaultOracle.None;
+
     /// <summary>The heartbeat interval, as a fraction of <see cref="ElectionTimeoutLower"/>.</summary>
     public double HeartbeatFraction { get; init; } = 0.3;
 

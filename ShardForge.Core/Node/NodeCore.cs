@@ -225,7 +225,7 @@ internal sealed class NodeCore
             Instruments = Instruments,
             Limits = Config.Limits,
             SilenceAlarm = _environment.SilenceAlarm ?? defaults.SilenceAlarm,
-            BusySlack = () => Raft?.BusySlack ?? TimeSpan.Zero,
+            BusySlack = () => (Raft?.BusySlack ?? TimeSpan.Zero) + _environment.Faults.Patience,
             NoteLateness = late => Raft?.NoteLateness(late),
         });
         Own = new AdvertisedAddress(Config.Members.GetValueOrDefault(Config.NodeId) ?? Config.AdvertisedEndPoint ?? Network.ListenEndPoint);
@@ -250,6 +250,7 @@ internal sealed class NodeCore
         {
             ElectionTimeoutLower = _environment.ElectionTimeout,
             ElectionTimeoutUpper = _environment.ElectionTimeout * 2,
+            Faults = _environment.Faults,
             Timers = _environment.Timers,
             Seed = Random.NextSeed(),
             TemporaryDirectory = Directory.TemporaryDirectory,

@@ -2,6 +2,7 @@ using System.Diagnostics.Metrics;
 using System.Net;
 using ShardForge.Admin.Encryption;
 using ShardForge.Common;
+using ShardForge.Consensus.Elections;
 using ShardForge.Metadata.Members;
 using ShardForge.Network;
 using ShardForge.Node.Services;
@@ -73,6 +74,9 @@ internal sealed record NodeEnvironment
     /// <see cref="NodeRuntime.ReloadElectionSlack"/>.
     /// </summary>
     public Func<TimeSpan>? ElectionSlack { get; init; }
+
+    /// <summary>Lengthens the timeouts of a test cluster while it has no fault.</summary>
+    public FaultOracle Faults { get; init; } = FaultOracle.None;
 
     /// <summary>The pause between the background rounds of cold storage.</summary>
     public TimeSpan ColdRound { get; init; } = TimeSpan.FromSeconds(1);

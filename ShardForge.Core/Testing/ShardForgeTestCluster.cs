@@ -3,6 +3,7 @@ using System.Net;
 using System.Security.Cryptography;
 using Microsoft.Extensions.Logging.Abstractions;
 using ShardForge.Common;
+using ShardForge.Consensus.Elections;
 using ShardForge.Consensus.Members;
 using ShardForge.Metadata;
 using ShardForge.Network;
@@ -427,6 +428,19 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
         PowerCut,
     }
 
+    /// <summary>Tells the nodes to wait for each other on a busy machine, unless the test has cut a link or paused a node.</summary>
+    /// <remarks>A node that is killed or stopped needs no timeout, because its connections close and it leads nothing.</remarks>
+    private sealed class InjectedFaults(ShardForgeTestCluster owner, string? nodeId) : FaultOracle
+    {
+        public override TimeSpan Patience => owner._faults.IsActive || owner._nodes.Any(static node => node.Pause.Resumed is not null)
+            ? TimeSpan.Zero : owner._options.Patience;
+
+        // A leader sends nothing to a replica that it has removed, which learns that only from its election timeout.
+        public override TimeSpan PatienceWithLeaderOf(ShardId shard) => owner._nodes.Any(node =>
+            node.Cluster?.Node.FindGroup(shard)?.Status is { IsLeader: true } leader
+            && leader.Members.Any(member => string.Equals(member.NodeId, nodeId, StringComparison.Ordinal))) ? Patience : TimeSpan.Zero;
+    }
+
     /// <summary>A test node, up or down, with files that outlive its runs. Starts and stops are serialized.</summary>
     [System.Diagnostics.CodeAnalysis.SuppressMessage(
         "Design", "CA1001", Justification = "A semaphore without a wait handle holds nothing.")]
@@ -499,6 +513,7 @@ public sealed class ShardForgeTestCluster : IAsyncDisposable
                     ElectionTimeout = owner._options.ElectionTimeout,
                     LogSegmentBytes = 8 * 1024 * 1024,
                     ElectionSlack = owner.ElectionSlack,
+                    Faults = new InjectedFaults(owner, labelled.NodeId),
                     DiskReserveBytes = DiskReserveBytes,
                     SilenceAlarm = owner._options.ElectionTimeout * 5,
                     ColdRound = TimeSpan.FromMilliseconds(100),

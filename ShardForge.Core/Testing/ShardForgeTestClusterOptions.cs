@@ -104,10 +104,14 @@ public sealed record ShardForgeTestClusterOptions
     /// <summary>Upper bounds of keys, values, transactions and queues.</summary>
     public Limits Limits { get; init; } = Limits.Default;
 
-    /// <summary>
-    /// The minimum Raft election timeout. The default of 100 ms is fast, yet longer than the pauses of a busy test machine.
-    /// </summary>
+    /// <summary>The minimum Raft election timeout if a leader is gone, a node is paused or a link has a fault. Default 100 ms.</summary>
+    /// <remarks>
+    /// At all other times the nodes wait ten seconds longer for each other, so a busy machine changes no leader and closes no connection.
+    /// </remarks>
     public TimeSpan ElectionTimeout { get; init; } = TimeSpan.FromMilliseconds(100);
+
+    /// <summary>How much longer the nodes wait for each other without a fault. A test that makes a disk hang needs zero.</summary>
+    internal TimeSpan Patience { get; init; } = TimeSpan.FromSeconds(10);
 
     /// <summary>How long <c>StartAsync</c> and <c>RestartAsync</c> wait for readiness. Default 30 s.</summary>
     public TimeSpan ReadyTimeout { get; init; } = TimeSpan.FromSeconds(30);

@@ -69,7 +69,7 @@ internal sealed class ElectionAdmission(RaftGroup group)
 
     private TimeSpan TimeLeft(long since)
     {
-        TimeSpan busy = group.Node.BusySlack - Stopwatch.GetElapsedTime(since);
+        TimeSpan busy = group.Node.BusySlack + group.Options.Faults.PatienceWithLeaderOf(group.Shard) - Stopwatch.GetElapsedTime(since);
         if (group.Candidacy.HasHeardLeader(_openedAt))
             return busy;
 

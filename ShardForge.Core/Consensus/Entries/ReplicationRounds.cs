@@ -236,7 +236,7 @@ internal sealed class ReplicationRounds(RaftGroup group)
     {
         const long SlowBytesPerSecond = 4 * 1024 * 1024;
         TimeSpan travel = TimeSpan.FromSeconds((double)bytes / SlowBytesPerSecond), patience = group.Node.ElectionTimeoutMin;
-        return travel > patience ? travel : patience;
+        return (travel > patience ? travel : patience) + group.Options.Faults.Patience;
     }
 }
 
