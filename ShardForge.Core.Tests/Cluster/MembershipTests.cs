@@ -51,7 +51,7 @@ public sealed class MembershipTests
     public async Task A_removed_node_hands_off_its_replicas_and_reports_it()
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync(new() { Nodes = 4 });
-        await using SteadyWriter writer = new(cluster);
+        await using SteadyWriter writer = new(cluster, pause: TimeSpan.FromMilliseconds(10));
         await writer.AdvanceAsync(20);
 
         await cluster[1].RemoveNodeAsync("node-1").WaitAsync(TimeSpan.FromSeconds(30));

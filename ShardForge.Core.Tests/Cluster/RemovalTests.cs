@@ -44,7 +44,7 @@ public sealed class RemovalTests
     public async Task A_removal_begun_before_another_node_was_lost_waits_and_names_that_node([Values] bool isLostForGood)
     {
         await using ShardForgeTestCluster cluster = await ShardForgeTestCluster.StartAsync();
-        await using SteadyWriter writer = new(cluster);
+        await using SteadyWriter writer = new(cluster, pause: TimeSpan.FromMilliseconds(10));
         await writer.AdvanceAsync(10);
 
         // The second node reaches both others, which cannot reach each other. So the removal can begin, but they cannot continue without

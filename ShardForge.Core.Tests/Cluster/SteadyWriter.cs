@@ -11,13 +11,15 @@ internal sealed class SteadyWriter : IAsyncDisposable
     private readonly CancellationTokenSource _stop = new();
     private readonly Task[] _writing;
     private readonly int[] _written;
+    private readonly TimeSpan _pause;
     private int _failed;
     private int _avoided = -1;
     private string _lastFailure = "";
 
-    public SteadyWriter(ShardForgeTestCluster cluster, int writers = 2)
+    /// <summary>Starts the writers. A test that waits for seconds gives them a pause, or its work grows with each wait.</summary>
+    public SteadyWriter(ShardForgeTestCluster cluster, int writers = 2, TimeSpan pause = default)
     {
-        _cluster = cluster;
+        (_cluster, _pause) = (cluster, pause);
         _written = new int[writers];
         _writing = [.. Enumerable.Range(0, writers).Select(WriteAsync)];
     }
@@ -91,6 +93,7 @@ internal sealed class SteadyWriter : IAsyncDisposable
             {
                 await node.PutAsync(Bytes(Key(writer, i)), Bytes($"{i}"));
                 _written[writer] = ++i;
+                await Task.Delay(_pause);
             }
             catch (ObjectDisposedException)
             {
