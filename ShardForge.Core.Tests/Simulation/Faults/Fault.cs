@@ -95,6 +95,8 @@ internal sealed record Fault(string Name, Lane Lane, int Weight, Func<Nemesis, T
         new("lost-shard", Lane.Lasting, 0, LastingFaults.LoseShardAsync),
         new("long-snapshot", Lane.Lasting, 1, SnapshotFaults.OutliveAsync),
         new("lost-link", Lane.Lasting, 1, LastingFaults.LoseLinkAsync),
+        new("lost-target", Lane.Lasting, 1, LastingFaults.LoseTargetAsync),
+        new("shutdown", Lane.Lasting, 1, Shutdown.StrikeAsync),
         new("stays-full", Lane.Lasting, 0, FullDisks.StrikeAsync),
         new("diverge", Lane.Decay, 1, Decay.DivergeAsync),
         new("corrupt-small", Lane.Decay, 1, Decay.CorruptSmallFileAsync),

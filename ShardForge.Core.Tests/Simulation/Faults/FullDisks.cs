@@ -14,9 +14,6 @@ internal sealed class FullDisks(Nemesis nemesis)
     // The ballast has 4 MB, which is more than a node needs to admit puts again.
     private const int Parts = 250, PartBytes = 16_000;
 
-    // A node that has missed more than the entries in flight may need a snapshot. The manual counts it as down if its disk fills then.
-    private const int EntriesBehindMax = 50;
-
     private const string Load = """
         insert into ballast select g, (select string_agg(md5(g || '/' || i), '') from generate_series(1, 500) i)
         from generate_series(1, 250) g on conflict do nothing
@@ -46,7 +43,8 @@ internal sealed class FullDisks(Nemesis nemesis)
             || _world.Plan.Workloads.Any(static name => name is "slot" or "archive" or "schedule" or "backup"))
             return;
         string? way = _dice.Pick(s_ways);
-        await CallAsync(_dice.Pick(_world.Serving), "stores the ballast", (db, sql) => way is null ? PutAsync(db) : LoadAsync(sql));
+        await nemesis.UntilDoneAsync(
+            _dice.Pick(_world.Serving), "stores the ballast", (db, sql) => way is null ? PutAsync(db) : LoadAsync(sql));
 
         // Rows that are not published yet can only be dropped.
         if (way == "delete from ballast")
@@ -56,18 +54,31 @@ internal sealed class FullDisks(Nemesis nemesis)
 
         // One of three nodes may be down, and the others need not all be full.
         Machine[] order = _dice.Some(_world.Members, _world.Members.Count);
-        Machine[] behind = await FindBehindAsync();
-        Machine? lost = order.Length == 3 && _dice.OneIn(4) && behind.All(each => each == order[2]) ? order[2] : null;
+        Machine? lost = order.Length == 3 && _dice.OneIn(4) ? order[2] : null;
         Machine[] full = order[.._dice.Pick(order.Length, order.Length, _dice.Between(1, order.Length))];
-        full = [.. full.Except(behind).Where(each => each != lost)];
+        full = [.. full.Where(each => each != lost)];
+
+        // One node may have missed some of the load when its disk fills.
+        if (order.Length == 3 && _dice.OneIn(3))
+        {
+            using (nemesis.Begin(Effects.Outage, $"{order[0].Name} falls behind"))
+            using (LastingFaults.Cut(nemesis, (from, to) => from == order[0].Host || to == order[0].Host))
+                await nemesis.LastAsync();
+        }
+
         using IDisposable fault = nemesis.Begin(Effects.Outage | Effects.FullDisk | Effects.LostHistory,
             $"The disk of {string.Join(" and ", full.Select(static each => each.Name))} stays full"
             + (lost is null ? "" : $", and {lost.Name} is off"));
         IDisposable? down = lost?.CutPower();
         Array.ForEach(full, static machine => machine.Disk.CommitJournal());
-        IDisposable[] limits = Array.ConvertAll(full, machine => machine.Disk.Fill(_dice.Pick(0, 100_000, 400_000, 700_000)));
+        Dictionary<Machine, IDisposable> limits =
+            full.ToDictionary(static machine => machine, machine => machine.Disk.Fill(_dice.Pick(0, 100_000, 400_000, 700_000)));
+
+        // The others must serve without a node that waits for a snapshot, unless they have no majority then.
+        bool needsAll = lost is not null;
         using CancellationTokenSource over = new();
-        Task watching = Task.WhenAll(TraceAsync(over.Token), CommitJournalsAsync(full, over.Token));
+        Task watching = Task.WhenAll(
+            TraceAsync(over.Token), CommitJournalsAsync(full, over.Token), EnlargeAsync(limits, () => needsAll, over.Token));
         Machine[] serving = [.. _world.Serving.Where(each => each != lost)];
         await nemesis.LastAsync();
         await Task.Delay(TimeSpan.FromSeconds(1));
@@ -79,11 +90,12 @@ internal sealed class FullDisks(Nemesis nemesis)
         }
 
         foreach (Machine machine in serving)
-            await CallAsync(machine, "logs in and reads", (db, sql) => ReadAsync(db, sql, isTable: way is not null), usesWire: true);
-        await CallAsync(_dice.Pick(serving), way ?? "deletes the ballast's keys", (db, sql) =>
+            await nemesis.UntilDoneAsync(machine, "logs in and reads", (db, sql) => ReadAsync(db, sql, way is not null), usesWire: true);
+        await nemesis.UntilDoneAsync(_dice.Pick(serving), way ?? "deletes the ballast's keys", (db, sql) =>
             way is null ? db.DeleteRangeAsync("ballast/", "ballast0").AsTask() : sql.QueryAsync(way));
         await nemesis.UntilServingAsync(serving);
         down?.Dispose();
+        needsAll = true;
 
         // A shard that takes writes again keeps deleted rows for the history window, even if one of its disks is full.
         if (order.Length == 1 || _world.Plan.HasShortHistory || way is not (null or "delete from ballast"))
@@ -94,8 +106,8 @@ internal sealed class FullDisks(Nemesis nemesis)
 
         await over.CancelAsync();
         await watching;
-        Array.ForEach(limits, static limit => limit.Dispose());
-        await CallAsync(serving[0], "drops the ballast", static (_, sql) => sql.QueryAsync("drop table if exists ballast"));
+        Array.ForEach([.. limits.Values], static limit => limit.Dispose());
+        await nemesis.UntilDoneAsync(serving[0], "drops the ballast", static (_, sql) => sql.QueryAsync("drop table if exists ballast"));
     }
 
     // A disk that fills before its node has got the ballast can never hold it, and so cannot be part of a majority.
@@ -108,9 +120,29 @@ internal sealed class FullDisks(Nemesis nemesis)
             otherwise: "it does not answer")));
     }
 
-    private async Task<Machine[]> FindBehindAsync() => [.. (await ReadAppliedAsync()).GroupBy(static each => each.Shard)
-        .SelectMany(static shard => shard.Where(each => each.Index.Value + EntriesBehindMax < shard.Max(static it => it.Index.Value)))
-        .Select(static each => each.Machine).Distinct()];
+    // A full node that needs a snapshot gets no deletion, and counts as down. Its operator enlarges its volume, as the problem tells them.
+    private async Task EnlargeAsync(Dictionary<Machine, IDisposable> limits, Func<bool> isDue, CancellationToken over)
+    {
+        while (!over.IsCancellationRequested)
+        {
+            await Task.WhenAny(Task.Delay(TimeSpan.FromSeconds(5), over));
+            List<Machine> waiting = [];
+            foreach (Machine machine in limits.Keys.ToArray())
+            {
+                if (await machine.CallAsync(static node => Task.FromResult(node.Db?.GetStatus().ProblemDetails.Any(problem =>
+                    problem.Node == node.Db.NodeId && problem.Text.Contains("no room to catch up", StringComparison.Ordinal)) == true)))
+                    waiting.Add(machine);
+            }
+
+            foreach (Machine machine in waiting.Count > 1 || isDue() ? waiting : [])
+            {
+                Report.Step($"{machine.Name} has no room for a snapshot, and gets a larger volume.");
+                Report.Count("volumes enlarged for a snapshot");
+                limits.Remove(machine, out IDisposable? limit);
+                limit!.Dispose();
+            }
+        }
+    }
 
     private async Task<(Machine Machine, ShardId Shard, LogIndex Index)[]> ReadAppliedAsync()
     {
@@ -177,16 +209,4 @@ internal sealed class FullDisks(Nemesis nemesis)
             : await sql.NumberAsync("select 1") != 1 || await db.GetStringAsync("ballast/7") is not { Length: PartBytes })
             Report.Fail($"{db.NodeId} does not read the ballast from a full disk.");
     }
-
-    private Task CallAsync(Machine machine, string what, Func<ShardForgeCluster, ISqlSession, Task> work, bool usesWire = false) =>
-        World.UntilAsync($"{machine.Name} {what}", () => machine.CallAsync<string>(async node =>
-        {
-            if (!node.IsOpen)
-                return "it is opening";
-            Client client = new(_world, node, "Ballast", _dice.Split()) { UsesWire = usesWire };
-            Outcome outcome = await client.SqlAsync(
-                what, CallKind.Writes | CallKind.MayConflict | CallKind.MayDeadlock, sql => work(client.Db, sql));
-            await client.CloseSessionAsync();
-            return outcome == Outcome.Done ? null : client.LastError?.Message;
-        }, World.RecoveryLimit, "it does not answer"));
 }

@@ -14,6 +14,20 @@ internal static class LastingFaults
             await nemesis.UntilServingAsync([.. nemesis.World.Serving.Except([lost])]);
     }
 
+    /// <summary>A node joins, and loses its power when it is about to get a replica.</summary>
+    public static Task LoseTargetAsync(Nemesis nemesis) => Operator.AddAsync(nemesis, async target =>
+    {
+        Machine[] rest = [.. nemesis.World.Serving.Except([target])];
+        for (int look = 0; look < 2_000 && !IsTarget(await ReadStateAsync(rest[0])); look++)
+            await Task.Delay(5);
+        using IDisposable fault = nemesis.Begin(Effects.Outage, $"The rest must serve while the new node {target.Name} is off");
+        using (target.CutPower())
+            await nemesis.UntilServingAsync(rest);
+
+        bool IsTarget(ClusterState? state) =>
+            state?.Groups.Any(each => each.Group.Change is { } step && !IsUpWithout([target])(step.Replica.NodeId)) == true;
+    });
+
     /// <summary>Takes the majority of a shard away under load. The databases whose shards are whole must go on, with their DDL.</summary>
     public static async Task LoseShardAsync(Nemesis nemesis)
     {
@@ -102,7 +116,7 @@ internal static class LastingFaults
             await nemesis.UntilServingAsync(nemesis.World.Serving);
     }
 
-    private static Undo Cut(Nemesis nemesis, Func<Host, Host, bool> covers)
+    public static Undo Cut(Nemesis nemesis, Func<Host, Host, bool> covers)
     {
         LinkFault links = new(covers);
         nemesis.World.Network.Faults.Add(links);

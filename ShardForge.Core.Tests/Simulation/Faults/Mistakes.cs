@@ -64,10 +64,8 @@ internal static class Mistakes
     /// </remarks>
     public static Task GoBackTogetherAsync(Nemesis nemesis) => nemesis.QuietlyAsync(async () =>
     {
-        // The second volumes would claim the chain of scheduled backups, and the first would then rightly ask for an administrator.
         World world = nemesis.World;
-        if (world.Plan.Workloads.Contains("schedule", StringComparer.Ordinal))
-            return;
+        bool hasSchedule = world.Plan.Workloads.Contains("schedule", StringComparer.Ordinal);
         await world.UntilHealthyAsync();
         using IDisposable fault = nemesis.Begin(Effects.Outage, "All storage nodes are copied, run on, and go back to the copies");
         IDisposable[] applications = KillAndKeepDown([.. world.Clients]);
@@ -79,6 +77,9 @@ internal static class Mistakes
         await UntilKeyIsStoredAsync(nemesis, client, writes: true);
         await world.UntilReadyAsync(world.Members);
         await Task.Delay(nemesis.Dice.Milliseconds(2_500, 4_000));
+        bool backsUp = hasSchedule && nemesis.Dice.OneIn(2);
+        if (backsUp)
+            await BackUpAsync(world, isFull: false);
 
         NodeProcess? witness = client.Node;
         await ChangeAllAsync(each => (each.Disk, each.IsStranger) = (moment[each], false));
@@ -89,6 +90,18 @@ internal static class Mistakes
         client.Retire();
         client.Kill();
         await world.UntilReadyAsync(world.Members);
+
+        // The second volumes may have claimed the chain of scheduled backups, and have if they made one. The first ones must then report
+        // that they write to another chain (R268), until the administrator takes it back.
+        if (backsUp)
+        {
+            await World.UntilAsync("the loss of the chain is reported", () => world.Members[0].CallAsync(static node => Task.FromResult(
+                node.Db?.GetStatus().Problems.Any(static text => text.Contains("has used the chain", StringComparison.Ordinal)) == true
+                    ? null : "it is not"), otherwise: "it does not answer"));
+        }
+
+        if (hasSchedule)
+            await BackUpAsync(world, isFull: true);
 
         async Task ChangeAllAsync(Action<Machine> change)
         {
@@ -205,6 +218,20 @@ internal static class Mistakes
         stray.Retire();
         stray.Kill();
     }
+
+    private static Task BackUpAsync(World world, bool isFull) =>
+        World.UntilAsync("a backup is made", () => world.Members[0].CallAsync<string>(async node =>
+        {
+            try
+            {
+                await (node.IsOpen ? node.Db!.Admin.BackupNowAsync(isFull) : Task.CompletedTask);
+                return node.IsOpen ? null : "it is opening";
+            }
+            catch (Exception error) when (error is ShardForgeException or InvalidOperationException or OperationCanceledException)
+            {
+                return error.Message;
+            }
+        }, World.RecoveryLimit, "it does not answer"));
 
     private static async Task MistakeAsync(Nemesis nemesis, Func<Machine, Task> makeAndUndo)
     {

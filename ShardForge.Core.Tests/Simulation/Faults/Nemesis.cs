@@ -67,7 +67,21 @@ internal sealed class Nemesis(World world, Dice dice, Func<Machine[], Task> requ
     {
         await LastAsync();
         await requireService(machines);
+        await Progress.UntilStepsEndOrAreReportedAsync(machines);
     }
+
+    /// <summary>Repeats an operator's work on a machine until it succeeds.</summary>
+    public Task UntilDoneAsync(Machine machine, string what, Func<ShardForgeCluster, ISqlSession, Task> work, bool usesWire = false) =>
+        World.UntilAsync($"{machine.Name} {what}", () => machine.CallAsync<string>(async node =>
+        {
+            if (!node.IsOpen)
+                return "it is opening";
+            Client client = new(world, node, "Operator", dice.Split()) { UsesWire = usesWire };
+            Outcome outcome = await client.SqlAsync(
+                what, CallKind.Writes | CallKind.MayConflict | CallKind.MayDeadlock, sql => work(client.Db, sql));
+            await client.CloseSessionAsync();
+            return outcome == Outcome.Done ? null : client.LastError?.Message;
+        }, World.RecoveryLimit, "it does not answer"));
 
     /// <summary>Returns the sites of one of the parts of the library at which faults are aimed.</summary>
     public int[] ChooseSites() => s_sites[dice.Pick(s_targets)];

@@ -50,8 +50,7 @@ internal static class Operator
     public static Task ScaleAsync(Nemesis nemesis) => nemesis.World switch
     {
         { Members.Count: > MembersMin } world when world.Members.Count >= MembersMax || nemesis.Dice.OneIn(2) => RemoveAsync(nemesis),
-        { Machines.Count: < MachinesMax } => AddAsync(nemesis),
-        _ => Task.CompletedTask,
+        _ => AddAsync(nemesis, _ => nemesis.LastAsync()),
     };
 
     /// <summary>Destroys a disk as soon as all nodes are ready, which must be enough.</summary>
@@ -71,9 +70,12 @@ internal static class Operator
     /// </summary>
     public static bool HasSpareCopies(World world) => world.Plan.StorageNodes >= MembersMin;
 
-    private static async Task AddAsync(Nemesis nemesis)
+    /// <summary>Starts a new member, lets something happen to it, and waits until it is ready.</summary>
+    public static async Task AddAsync(Nemesis nemesis, Func<Machine, Task> meanwhile)
     {
         World world = nemesis.World;
+        if (world.Machines.Count >= MachinesMax)
+            return;
         EndPoint[] others = [.. world.Members.Select(static each => each.Address)];
         Machine machine = world.AddMachine("n");
         using IDisposable fault = nemesis.Begin(Effects.None, $"{machine.Name} joins");
@@ -81,7 +83,7 @@ internal static class Operator
         machine.Settings = world.Plan.UsesList ? world.ListSettings(machine)
             : machine.Settings with { ListenEndPoint = (IPEndPoint)machine.Address, Join = others };
         machine.Start();
-        await nemesis.LastAsync();
+        await meanwhile(machine);
         await nemesis.QuietlyAsync(() => world.UntilReadyAsync([machine]));
         await DeployListAsync(nemesis);
     }

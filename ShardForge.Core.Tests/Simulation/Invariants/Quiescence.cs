@@ -112,8 +112,7 @@ internal static class Quiescence
         TransactionContext context = node.Transactions;
         ClusterState state = node.ClusterState;
         bool isHeld = state.Holds.Any(static hold => hold.Kind == HoldKind.History);
-        return First(
-            (state.Shards.Any(static shard => shard.Split is not null), "a shard is being split"),
+        return Progress.FindUnfinished(node) ?? First(
             (state.Shards.Any(shard => shard.Group.IsOn(node.Config.NodeId) && node.Replicas.All(each => each.Shard != shard.Shard)),
                 "a replica is not open"),
             (context.Open.Since(long.MaxValue).Count > 0, "a commit is open"),
