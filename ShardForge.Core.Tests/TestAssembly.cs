@@ -1,7 +1,7 @@
 using NUnit.Framework;
+using ShardForge.Tests;
 
-// Cluster tests spend most of their time waiting for elections and timeouts, so more tests run in parallel than there are CPUs. A test that
-// must run alone is marked NonParallelizable. That includes every test that forces garbage collections: they pause all clusters in the
-// process for longer than the election timeout.
-[assembly: Parallelizable(ParallelScope.Fixtures)]
-[assembly: LevelOfParallelism(4)]
+// A test that needs an election, a lease or a timeout runs in virtual time. The others run one at a time, so that none takes the CPU from a
+// test that waits for real processes or sockets.
+[assembly: SimulatedTests]
+[assembly: LevelOfParallelism(1)]

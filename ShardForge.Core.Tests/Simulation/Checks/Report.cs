@@ -91,7 +91,7 @@ internal static class Report
         Scheduler.End();
     }
 
-    /// <summary>Ends the run of a test that cannot be simulated.</summary>
+    /// <summary>Ends the run of a test that assumes something which this host lacks.</summary>
     [DoesNotReturn]
     public static void Skip(string why)
     {

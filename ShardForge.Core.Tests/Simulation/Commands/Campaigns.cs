@@ -57,9 +57,12 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin,
         return areSound && Array.TrueForAll(all, static bug => bug.IsFound || (Mutants.IsName(bug.Name) && !bug.IsSuspect)) ? 0 : 1;
     }
 
+    /// <summary>Runs one seed or test, and once more for the details if it fails.</summary>
+    public RunResult RunAndExplain(Worker worker, RunOptions options) => Explain(worker, Run(worker, options));
+
     // A seed repeats exactly, so only one that has failed pays for the history of every key. One that has ended its process is left alone.
-    private static RunResult Explain(Worker worker, RunResult failed) => worker.HasJustRun(failed)
-        && worker.Run(failed.Options with { Explains = true }) is { Problem: not null } explained ? explained : failed;
+    private static RunResult Explain(Worker worker, RunResult result) => result.Problem is not null && worker.HasJustRun(result)
+        && worker.Run(result.Options with { Explains = true }) is { Problem: not null } explained ? explained : result;
 
     private static void Summarize(RunResult[] results)
     {
@@ -132,7 +135,7 @@ internal sealed class Campaigns(int jobs, Journal? journal, double? coverageMin,
             RunResult result = Run(worker, options);
             Interlocked.Add(ref milliseconds, (long)(result.CpuSeconds * 1e3));
             results.Enqueue(result);
-            Console.WriteLine(result.Problem is null ? result : Explain(worker, result));
+            Console.WriteLine(Explain(worker, result));
         });
         return [.. results.OrderBy(static each => each.Options.Seed)];
     }

@@ -50,7 +50,9 @@ internal static class CommandLine
     };
 
     private static readonly Option<int> s_variation = new("--variation") { Description = "Gives the plan of each seed another history." };
-    private static readonly Option<bool> s_costs = new("--record-costs") { Description = "Writes what the tests cost to Costs.tsv." };
+
+    private static readonly Option<bool> s_costs =
+        new("--record-costs") { Description = "Writes what the tests cost to Costs.tsv. By itself, it runs those that have no line." };
 
     private static readonly Option<double?> s_coverage =
         new("--coverage") { Description = "Lists the branches that no seed takes, and fails if fewer than so many percent are taken." };
@@ -124,6 +126,8 @@ internal static class CommandLine
     {
         (string? text, int? seeds) = (given.GetValue(s_test), given.GetValue(s_suite));
         Func<int, IEnumerable<string>> tests = text is null && seeds is null ? static _ => [] : SuiteTests.Deal(text ?? "", seeds ?? 1);
+        if (text is null && seeds is null && given.GetValue(s_costs))
+            (text, tests) = ("", static _ => SuiteTests.All.Keys.Where(static name => !Costs.HasLine(SuiteTests.All[name])));
         return from seed in given.GetValue(s_seeds)!
                from test in text is null ? tests(seed).Prepend("") : tests(seed)
                select OptionsOf(given, seed, bug) with { Test = test };

@@ -12,8 +12,11 @@ internal static class Costs
 {
     private const int Factor = 3;
 
-    // Each figure, and what a test may take beyond the factor. A test that is not in the file has no limit.
+    // Each figure, and what a test may take beyond the factor.
     private static readonly (string Name, long Slack)[] s_figures = [("events", 3_000), ("steps", 100_000), ("milliseconds", 800)];
+
+    // What counts as usual for a test without a line. Nineteen of twenty lines have less.
+    private static readonly long[] s_unrecorded = [10_000, 700_000, 4_000];
     private static readonly string s_file = Path.Combine(SourceMap.Folder + ".Tests", "Simulation", "Suite", "Costs.tsv");
 
     private static readonly SortedDictionary<string, long[]> s_usual = new(File.ReadLines(s_file).Skip(1)
@@ -22,11 +25,14 @@ internal static class Costs
         StringComparer.Ordinal);
 
     /// <summary>Describes a figure of a run that is far above the usual one, or returns null.</summary>
-    public static string? FindExcess(RunResult run) => IsMeasured(run) && s_usual.TryGetValue(MethodOf(run), out long[]? usual)
-        ? s_figures.Zip(usual).Where(each => run.Number(each.First.Name) > (Factor * each.Second) + each.First.Slack)
-            .Select(each => $"The test takes {run.Number(each.First.Name):N0} {each.First.Name}, and Costs.tsv has {each.Second:N0}.")
-            .FirstOrDefault()
-        : null;
+    public static string? FindExcess(RunResult run) => !IsMeasured(run) ? null
+        : s_figures.Zip(s_usual.GetValueOrDefault(MethodOf(run), s_unrecorded))
+            .Where(each => run.Number(each.First.Name) > (Factor * each.Second) + each.First.Slack)
+            .Select(each => $"The test takes {run.Number(each.First.Name):N0} {each.First.Name}, and the usual figure is {each.Second:N0}. "
+                + "If that is intended, repeat it with --record-costs.")
+            .FirstOrDefault();
+
+    public static bool HasLine(Test test) => s_usual.ContainsKey(MethodOf(test));
 
     /// <summary>How many probes a test usually passes, or a guess if it has no line.</summary>
     public static long StepsOf(Test test) => s_usual.TryGetValue(MethodOf(test), out long[]? usual) ? usual[1] : s_figures[1].Slack;

@@ -46,5 +46,5 @@ internal static class SuiteHooks
     public static void CountRead() => Probes.Pass(Probes.Clock);
 
     [Hook(typeof(Process), nameof(Process.Start), Kind = HookKind.Observes)]
-    public static void StartProcess(object process) => Report.Skip("It starts a process.");
+    public static void StartProcess(object process) => SuiteRun.Refuse("It starts a process.");
 }

@@ -47,6 +47,10 @@ internal static class SuiteRun
             Scheduler.Sleep(s_slice);
     }
 
+    /// <summary>Fails a test that cannot be simulated. If it were skipped, it would run nowhere.</summary>
+    public static void Refuse(string why) =>
+        Report.Fail($"The test cannot run in virtual time, so leave it out in Simulation/Suite/Tests.txt. {why.ReplaceLineEndings(" ")}");
+
     private static async Task DirectAsync(Test test, string[] faults, Dice dice)
     {
         // A test's nodes elect a leader after 100 ms.
@@ -84,8 +88,12 @@ internal static class SuiteRun
             result = cause;
         if (result.ResultState.Status == TestStatus.Failed)
             Report.Fail($"{result.Message.ReplaceLineEndings(" ").Trim()}\n{result.StackTrace}\n{result.Output}");
-        if (result.ResultState.Status != TestStatus.Passed)
+
+        // Only a test that has passed here before has a line of costs. Its assumption is then about the host, such as that it has ICU.
+        if (result.ResultState.Status == TestStatus.Inconclusive && Costs.HasLine(test))
             Report.Skip(result.Message);
+        if (result.ResultState.Status != TestStatus.Passed)
+            Refuse(result.Message);
         Scheduler.End();
     }
 

@@ -13,9 +13,8 @@ namespace ShardForge.Tests.Simulation;
 /// <remarks>They are loaded from their projects' own output, so the workloads need not wait for those builds.</remarks>
 internal static class SuiteTests
 {
-    private const string Name = "ShardForge.Core.Tests", Root = "ShardForge.Tests.", BaseDirectory = "APP_CONTEXT_BASE_DIRECTORY";
+    private const string Name = "ShardForge.Core.Tests", BaseDirectory = "APP_CONTEXT_BASE_DIRECTORY";
 
-    private static readonly string[] s_lines = [.. Scope.ReadLines("Tests.txt")];
     private static readonly string[] s_files =
     [
         FileOf("", Name),
@@ -37,6 +36,9 @@ internal static class SuiteTests
         return hands.Count > 0 ? seed => hands[(ulong)(seed % seeds)]
             : throw new InvalidOperationException($"Tests.txt has no test whose name contains '{text}'.");
     }
+
+    public static bool HasCategory(ITest? test, string category) =>
+        test is not null && (test.Properties[PropertyNames.Category].Contains(category) || HasCategory(test.Parent, category));
 
     /// <summary>Lets a test find the files that are copied to its output, until the result is disposed.</summary>
     public static IDisposable UseFolder(Test test) =>
@@ -71,12 +73,17 @@ internal static class SuiteTests
         }
 
         Randomizer.InitialSeed = 1;
-        Dictionary<string, Test> all = s_files.SelectMany(TestsOf)
-            .Select(static test => (Name: test.FullName[Root.Length..], Test: test))
-            .Where(static each => IsListed(each.Name))
-            .DistinctBy(static each => each.Name, StringComparer.Ordinal)
-            .ToDictionary(static each => each.Name, static each => each.Test, StringComparer.Ordinal);
-        return Array.Find(s_lines, line => line[0] == '+' && !all.Keys.Any(name => name.AsSpan().StartsWith(line.AsSpan(2)))) is { } idle
+        Dictionary<string, Test> all = new(StringComparer.Ordinal);
+        foreach (Test test in s_files.SelectMany(TestsOf))
+        {
+            // Cases can have the same name, as when their arguments are arrays or long texts.
+            string? name = (string?)test.Properties.Get("NameInSimulation");
+            while (name is not null && !all.TryAdd(name, test))
+                name += '+';
+        }
+
+        return Scope.ReadLines("Tests.txt").FirstOrDefault(line => line[0] != '-'
+            && !all.Keys.Any(name => name.AsSpan().StartsWith(line.AsSpan(2)))) is { } idle
             ? throw new InvalidOperationException($"No test matches the line '{idle}' of Tests.txt.") : all;
     }
 
@@ -91,10 +98,5 @@ internal static class SuiteTests
         return LeavesOf(new DefaultTestAssemblyBuilder().Build(assembly, new Dictionary<string, object>()));
     }
 
-    private static IEnumerable<Test> LeavesOf(ITest test) =>
-        test.RunState != RunState.Runnable ? [] : test.IsSuite ? test.Tests.SelectMany(LeavesOf) : [(Test)test];
-
-    private static bool IsListed(string name) =>
-        Array.Exists(s_lines, line => line[0] == '+' && name.AsSpan().StartsWith(line.AsSpan(2), StringComparison.Ordinal))
-        && !Array.Exists(s_lines, line => line[0] == '-' && name.AsSpan().Contains(line.AsSpan(2), StringComparison.Ordinal));
+    private static IEnumerable<Test> LeavesOf(ITest test) => test.IsSuite ? test.Tests.SelectMany(LeavesOf) : [(Test)test];
 }
