@@ -1,5 +1,3 @@
-using Microsoft.AspNetCore.DataProtection;
-using Microsoft.AspNetCore.DataProtection.EntityFrameworkCore;
 using Microsoft.AspNetCore.Identity;
 using Microsoft.AspNetCore.Identity.EntityFrameworkCore;
 using Microsoft.EntityFrameworkCore;
@@ -15,13 +13,11 @@ public sealed class Note
     public required string Text { get; set; }
 }
 
-public sealed class AppDb(DbContextOptions<AppDb> options) : IdentityUserContext<IdentityUser>(options), IDataProtectionKeyContext
+public sealed class AppDb(DbContextOptions<AppDb> options) : IdentityUserContext<IdentityUser>(options)
 {
     public DbSet<Note> Notes => Set<Note>();
 
-    public DbSet<DataProtectionKey> DataProtectionKeys => Set<DataProtectionKey>();
-
-    /// <summary>Applies the migrations, and creates the first key for cookies. Copies that start together take turns.</summary>
+    /// <summary>Applies the migrations. Copies that start together take turns.</summary>
     public static async Task PrepareAsync(IServiceProvider services)
     {
         await using AsyncServiceScope scope = services.CreateAsyncScope();
@@ -36,7 +32,6 @@ public sealed class AppDb(DbContextOptions<AppDb> options) : IdentityUserContext
         await db.Database.OpenConnectionAsync();
         await db.Database.ExecuteSqlRawAsync("select pg_advisory_lock(1)");
         await db.Database.MigrateAsync();
-        services.GetDataProtector("first key").Protect("");
         await db.Database.ExecuteSqlRawAsync("select pg_advisory_unlock(1)");
     }
 }

@@ -24,25 +24,6 @@ partial class _20260101000000_Initial
 
         NpgsqlModelBuilderExtensions.UseIdentityByDefaultColumns(modelBuilder);
 
-        modelBuilder.Entity("Microsoft.AspNetCore.DataProtection.EntityFrameworkCore.DataProtectionKey", b =>
-            {
-                var id = b.Property<int>("Id")
-                    .ValueGeneratedOnAdd()
-                    .HasColumnType("integer");
-
-                NpgsqlPropertyBuilderExtensions.UseIdentityByDefaultColumn(id);
-
-                b.Property<string>("FriendlyName")
-                    .HasColumnType("text");
-
-                b.Property<string>("Xml")
-                    .HasColumnType("text");
-
-                b.HasKey("Id");
-
-                b.ToTable("DataProtectionKeys");
-            });
-
         modelBuilder.Entity("Microsoft.AspNetCore.Identity.IdentityUser", b =>
             {
                 b.Property<string>("Id")

@@ -38,20 +38,6 @@ public partial class _20260101000000_Initial : Migration
             });
 
         migrationBuilder.CreateTable(
-            name: "DataProtectionKeys",
-            columns: table => new
-            {
-                Id = table.Column<int>(type: "integer", nullable: false)
-                    .Annotation("Npgsql:ValueGenerationStrategy", NpgsqlValueGenerationStrategy.IdentityByDefaultColumn),
-                FriendlyName = table.Column<string>(type: "text", nullable: true),
-                Xml = table.Column<string>(type: "text", nullable: true)
-            },
-            constraints: table =>
-            {
-                table.PrimaryKey("PK_DataProtectionKeys", x => x.Id);
-            });
-
-        migrationBuilder.CreateTable(
             name: "Notes",
             columns: table => new
             {
@@ -158,9 +144,6 @@ public partial class _20260101000000_Initial : Migration
 
         migrationBuilder.DropTable(
             name: "AspNetUserTokens");
-
-        migrationBuilder.DropTable(
-            name: "DataProtectionKeys");
 
         migrationBuilder.DropTable(
             name: "Notes");
