@@ -97,7 +97,7 @@ public sealed class IdOrderTests(int nodes)
 
         long[] ids = [.. (await owner.RunAsync("select id from t order by n")).Split(' ').Select(id => direction * long.Parse(id))];
         Assert.That(ids, Has.Length.EqualTo(rows.Count).And.Unique);
-        IEnumerable<int> all = Enumerable.Range(0, rows.Count);
+        int[] all = [.. Enumerable.Range(0, rows.Count)];
         foreach (IEnumerable<int> group in all.GroupBy(n => (rows[n].Transaction, 0)).Concat(all.GroupBy(n => (rows[n].Node, parents[n]))))
         {
             foreach ((int earlier, int later) in group.Zip(group.Skip(1)))

@@ -52,7 +52,7 @@ internal sealed class CommonStop(NodeCore core) : IPeerRequestHandler
             if (!_isLogged)
                 core.Logger.LogStaysForPeers(core.NodeId, string.Join(", ", awaited));
             _isLogged = true;
-            await Task.Delay(s_look).ConfigureAwait(false);
+            await Task.Delay(s_look, CancellationToken.None).ConfigureAwait(false);
         }
     }
 

@@ -25,7 +25,7 @@ internal sealed class ClusterXmlRepository(KeyRingStore store, IXmlRepository? e
     public IReadOnlyCollection<XElement> GetAllElements()
     {
         IReadOnlyCollection<XElement> copied = earlier?.GetAllElements() ?? [];
-        XElement ring = Change(stored => copied.Count(each => TryAdd(stored, each)) > 0);
+        XElement ring = Change(stored => copied.Aggregate(false, (isChanged, each) => TryAdd(stored, each) || isChanged));
         s_foundNoKey = generatesKeys && !HasUsableKey(ring) ? this : null;
         return [.. ring.Elements()];
     }
