@@ -47,25 +47,32 @@ public sealed class UnfinishedMoveTests
     }
 
     [Test]
-    public async Task Replicas_that_are_leaving_a_drained_node_arrive()
+    public async Task Replicas_that_are_leaving_a_forbidden_node_arrive()
     {
         string[] nodes = ["n1", "n2", "n3", "n4"];
-        (MixedCluster stored, _) = await StoredCluster.OpenAsync("draining", s_release, nodes, static async old =>
+        (MixedCluster stored, _) = await StoredCluster.OpenAsync("leaving", s_release, nodes, static async old =>
         {
-            await old["n1"].AskAsync<bool>("fill 60 1000000");
+            await old.StopAsync("n4");
+            old.Configure("n4", new { ClusterSecret = MixedCluster.Secret, Labels = "disk=old" });
+            await old.RestartAsync("n4", s_release);
+            await old["n1"].AskAsync<bool>("noise 8 100000");
             await old.WorkAsync("n1");
             await old.WaitForWorkAsync(30);
             await old.VerifyAsync();
             await using AdminConnection admin = await old.AdministerAsync("n1");
-            await admin.SetSettingAsync("node.drained", "n4");
+            await admin.SetSettingAsync("move.bytes-per-second", "65536");
+            await admin.SetSettingAsync("replica.forbid", "disk=old");
             await MixedCluster.UntilAsync(
-                async () => (await admin.GetStatusAsync()).Shards.Any(static shard => shard.Replicas.Count > 3), "a replica is added");
+                async () => (await admin.GetTasksAsync())
+                    .Any(static task => task is { Name: "snapshot", State: BackgroundTaskState.Running }),
+                "a snapshot is under way");
             await old.KillAllAsync();
             return "";
         });
         await using MixedCluster cluster = stored;
         await cluster.StartAllAsync(Build.Present, nodes);
         await using AdminConnection present = await cluster.AdministerAsync("n1");
+        await present.SetSettingAsync("move.bytes-per-second", "none");
         await MixedCluster.UntilAsync(
             async () => (await present.GetStatusAsync()).Shards.All(
                 static shard => shard.Replicas.Select(static replica => replica.Node).Order().SequenceEqual(["n1", "n2", "n3"])),
