@@ -70,6 +70,42 @@ public sealed class CacheTests
     }
 
     [Test]
+    public async Task What_a_load_returns_after_all_its_callers_have_left_is_not_kept()
+    {
+        await OpenAsync(First);
+        using CancellationTokenSource cancel = new();
+        TaskCompletionSource begun = new(TaskCreationOptions.RunContinuationsAsynchronously), returning = new();
+        Task leaving = First.GetOrCreateAsync("key", async token =>
+        {
+            begun.SetResult();
+            await Task.Delay(Timeout.Infinite, token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            returning.SetResult();
+            return "part";
+        }, cancellationToken: cancel.Token).AsTask();
+        await begun.Task;
+        await cancel.CancelAsync();
+        await Assert.CatchAsync<OperationCanceledException>(() => leaving);
+        await returning.Task;
+
+        // This round through the cluster lets the abandoned load end.
+        await First.RemoveAsync("other");
+        Assert.That(await GetAsync(First, "whole"), Is.EqualTo("whole"));
+    }
+
+    [Test]
+    public async Task Values_in_memory_outlast_the_writes_of_other_keys()
+    {
+        await OpenAsync(First);
+        HybridCacheEntryOptions local = new() { Flags = HybridCacheEntryFlags.DisableDistributedCache };
+        int[] all = [.. Enumerable.Range(1, 3_000)];
+        foreach (int each in all)
+            await First.SetAsync($"key {each}", each, local);
+
+        foreach (int each in all)
+            Assert.That(await First.GetOrCreateAsync($"key {each}", static _ => ValueTask.FromResult(0), local), Is.EqualTo(each));
+    }
+
+    [Test]
     public async Task Concurrent_callers_share_one_load_but_no_mutable_instance()
     {
         int loads = 0;

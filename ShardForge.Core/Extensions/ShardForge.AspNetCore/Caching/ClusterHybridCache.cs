@@ -191,6 +191,9 @@ internal sealed partial class ClusterHybridCache : HybridCache, IAsyncDisposable
 
         HybridCacheEntryContext context = new(request.Options);
         T value = await request.Factory(request.State, context, cancellationToken).ConfigureAwait(false);
+
+        // All callers have left. The factory may have returned only a part, and a newer load may have ended meanwhile.
+        cancellationToken.ThrowIfCancellationRequested();
         EntrySettings chosen = _defaults.With(context);
         byte[] bytes = Serialize(value, chosen);
         Entry<T> entry = EntryOf(value, bytes, origin);
