@@ -10,6 +10,15 @@ public sealed class Version18Tests
     private const string OwnFunction = "create function uuidv7() returns uuid language sql as 'select md5(''own'')::uuid'";
 
     [Test]
+    public async Task Function_of_the_user_is_printed_with_its_schema_if_the_built_in_one_comes_first()
+    {
+        await using ShardForgeCluster node = await MonitoringCalls.OpenNodeAsync();
+        await node.RunAsync($"{OwnFunction}; create table t (a uuid default uuidv7(), b uuid default public.uuidv7())");
+        Assert.That(await node.RunAsync("select pg_get_expr(adbin, adrelid) from pg_attrdef order by adnum"),
+            Is.EqualTo("uuidv7() public.uuidv7()"));
+    }
+
+    [Test]
     public async Task Function_of_the_user_is_called_if_its_schema_comes_first()
     {
         await using ShardForgeCluster node = await MonitoringCalls.OpenNodeAsync();

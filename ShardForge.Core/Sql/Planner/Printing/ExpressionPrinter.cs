@@ -78,10 +78,10 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
             $"'{array.Type.Format.Format(array.Value, context).Replace("'", "''", StringComparison.Ordinal)}'::{type.NameIn(context)}",
         DomainValue value => value.DeclaredType.Parent is null
             ? Print(value.Operands[0]) : PrintCast(WithoutImplicitCast(value.Operands[0]), value.DeclaredType.NameIn(context)),
-        RoutineValue call => SearchPaths.Qualify(call.Routine.Schema, call.Routine.Name, context)
+        RoutineValue call => NameOfRoutine(call.Routine.Schema, call.Routine.Name, call.Arguments)
             + PrintArguments(call, call.Arguments, call.Routine.Parameters.Any(static each => each.Mode == ParameterMode.Variadic)),
         FunctionValue { Function.Schema: { } schema } call when SymbolOf(call) is null =>
-            SearchPaths.Qualify(schema, call.Function.Name, context)
+            NameOfRoutine(schema, call.Function.Name, call.Operands)
             + PrintArguments(call, call.Operands, call.Function.EndsWithVariadicArray),
         FieldValue part => $"({Print(part.Operands[0])}).{Identifiers.Quote(part.Name)}",
         RowValue when IsWholeRow(expression) => $"{Identifiers.Quote(names.Name)}.*",
@@ -274,6 +274,13 @@ internal sealed class ExpressionPrinter(WrittenForms forms, ScopeTable names, bo
     // IS NULL would look at the fields of a row.
     private string PrintTestOfNull(BoundExpression value, bool isNull) => Bracket(PrintOperand(value)
         + (value.Type.IsRow ? $" IS {(isNull ? "NOT " : "")}DISTINCT FROM NULL" : $" IS {(isNull ? "" : "NOT ")}NULL"));
+
+    /// <summary>Qualifies a routine also if a built-in function with the same parameters comes first on the search path.</summary>
+    private string NameOfRoutine(string schema, string name, IReadOnlyList<BoundExpression> arguments) =>
+        !context.SearchPath.SkipWhile(each => each != schema).Contains(SystemRelation.PgCatalog, StringComparer.Ordinal)
+        && FunctionCatalog.BuiltIn.GetFunctions(name)
+            .Any(builtIn => builtIn.Arguments.SequenceEqual(arguments.Select(static argument => argument.Type)))
+        ? $"{Identifiers.Quote(schema)}.{Identifiers.Quote(name)}" : SearchPaths.Qualify(schema, name, context);
 
     /// <summary>Qualifies a built-in function if the search path has one of its name before <c>pg_catalog</c>.</summary>
     private string NameOfBuiltIn(string name) => context.SearchPath.Contains(SystemRelation.PgCatalog, StringComparer.Ordinal)
