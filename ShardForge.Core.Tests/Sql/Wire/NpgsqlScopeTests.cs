@@ -172,6 +172,23 @@ public sealed class NpgsqlScopeTests
     }
 
     [Test]
+    public async Task A_transaction_that_begins_in_an_aborted_scope_does_not_commit()
+    {
+        await using NpgsqlDataSource source = Source(isTcp: false);
+        await using NpgsqlConnection connection = source.CreateConnection();
+        using (NewScope())
+        {
+            await connection.OpenAsync();
+            await connection.AskAsync("select 1");
+            Transaction.Current!.Rollback();
+            await using NpgsqlTransaction own = await connection.BeginTransactionAsync();
+            Assert.That(await connection.AskAsync(Insert).StateAsync(), Is.EqualTo("25P01"));
+        }
+
+        Assert.That(await connection.AskAsync("select count(*) from t"), Is.Zero);
+    }
+
+    [Test]
     public async Task A_suppressed_command_does_not_hide_a_rollback([Values("select 1", "begin")] string hiding, [Values] bool staysOpen)
     {
         await using NpgsqlDataSource source = Source(isTcp: false);

@@ -99,7 +99,8 @@ internal sealed class NpgsqlScope(SqlSession session)
     /// <exception cref="SqlException">25P01: the statement would not be part of its scope's transaction.</exception>
     public void Check(ScopeEnlistment? scope, bool knowsCallers)
     {
-        if (session.Transaction.Shared is { HasEnded: true } || (scope is not null && IsIdle && (WasEndedByCommand || scope.IsAborted)))
+        if (session.Transaction.Shared is { HasEnded: true } || scope is { IsAborted: true }
+            || (scope is not null && IsIdle && WasEndedByCommand))
         {
             throw new SqlException(SqlState.NoActiveTransaction,
                 "The transaction of the TransactionScope has ended, so the command did not run. Dispose the scope first.");
