@@ -181,6 +181,8 @@ internal sealed class DatabaseSetup(ShardForgeCluster node, CancellationToken ca
         ShardForgeCommand command = (database is null ? node.Sql : node.Sql.ForDatabase(database)).CreateCommand(text);
         await using (command.ConfigureAwait(false))
         {
+            // On a busy machine the default would end the host. A wait for the cluster has limits of its own.
+            command.CommandTimeout = 0;
             if (name is not null)
                 command.Parameters.AddWithValue("name", name);
             return await command.ExecuteScalarAsync(cancellationToken).ConfigureAwait(false) is not null;
