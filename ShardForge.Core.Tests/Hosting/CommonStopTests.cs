@@ -21,7 +21,8 @@ public sealed class CommonStopTests
         await using ServiceCopies copies = new();
         using TempFolder store = new();
         TestHost[] hosts = await StartAsync(copies, count: slowest, store);
-        ShardForgeCluster first = hosts[0].Get<ShardForgeCluster>();
+        ShardForgeCluster[] nodes = Array.ConvertAll(hosts, static host => host.Get<ShardForgeCluster>());
+        ShardForgeCluster first = nodes[0];
         await first.Settings.SetAsync(ClusterSetting.BackupArchive, true);
         await first.Settings.SetAsync(ClusterSetting.BackupStore, "main");
         await SqlCalls.UntilAsync(
@@ -29,8 +30,8 @@ public sealed class CommonStopTests
 
         Task stopped = Task.WhenAll(hosts.Select(static host => Task.Run(() => host.DisposeAsync().AsTask())));
         await TestHost.UntilAsync(
-            () => hosts[..3].All(host => Enumerable.Range(1, slowest).Count(copy =>
-                host.Get<ShardForgeCluster>().Node.CommonStop.PhaseOf($"n{copy}") == StopPhase.Draining) == slowest - 1),
+            () => nodes[..3].All(node =>
+                nodes.Count(peer => node.Node.CommonStop.PhaseOf(peer.NodeId) == StopPhase.Draining) == slowest - 1),
             "all copies are stopping");
         Array.ForEach(hosts[..^1], static host => host.Get<LastJob>().MayEnd.SetResult());
         await TestHost.UntilAsync(() => copies.Log.With(Stays).Count == slowest - 1, "the other copies stay");
