@@ -73,6 +73,8 @@ public sealed partial record ShardForgeConfig
         Require(weakness is null, nameof(ClusterSecret), $"{weakness}. {SecretRemedy}");
         Require(AdditionalClusterSecrets is { Count: <= AdditionalSecretsMax } && !AdditionalClusterSecrets.Any(string.IsNullOrWhiteSpace),
             nameof(AdditionalClusterSecrets), $"must be a list of at most {AdditionalSecretsMax} secrets, none of which is blank");
+        weakness = AdditionalClusterSecrets.Select(SecretStrength.FindWeakness).FirstOrDefault(static each => each is not null);
+        Require(weakness is null, nameof(AdditionalClusterSecrets), $"has a secret that {weakness}, so anybody could guess it. Remove it");
         Require(ClusterSecret is not null || AdditionalClusterSecrets.Count == 0, nameof(AdditionalClusterSecrets),
             "is set without a ClusterSecret");
         Require(!AllowPeersWithoutTls || PeerTls is null || ClusterSecret is not null, nameof(AllowPeersWithoutTls),

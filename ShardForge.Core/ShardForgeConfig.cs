@@ -157,8 +157,7 @@ public sealed partial record ShardForgeConfig
 
     /// <summary>
     /// Up to eight further secrets with which this node accepts and dials peers, after <see cref="ClusterSecret"/>. Put the old secret
-    /// here while you rotate it with a rolling restart. One that is too weak for <see cref="ClusterSecret"/> admits nobody. Empty by
-    /// default.
+    /// here while you rotate it with a rolling restart. Each must be as strong as <see cref="ClusterSecret"/>. Empty by default.
     /// </summary>
     public IReadOnlyList<string> AdditionalClusterSecrets { get; init; } = [];
 

@@ -78,6 +78,8 @@ public sealed class ClusterSecretTests
     [TestCase("<the same on all nodes>\n", "placeholder")]
     [TestCase("${SHOP_CLUSTER_SECRET}", "placeholder")]
     [TestCase("$SHOP_CLUSTER_SECRET", "placeholder")]
+    [TestCase("$K8S_CLUSTER_SECRET", "placeholder")]
+    [TestCase("%SHOP_CLUSTER_SECRET_2%", "placeholder")]
     [TestCase("%SHOP_CLUSTER_SECRET%", "placeholder")]
     [TestCase("$(openssl rand -base64 32)", "placeholder")]
     [TestCase("{{ .Values.clusterSecret }}", "placeholder")]
@@ -120,6 +122,8 @@ public sealed class ClusterSecretTests
         Assert.That(Refusal(new() { PeerTls = tls, AllowPeersWithoutTls = true }), Is.EqualTo("AllowPeersWithoutTls"));
         Assert.That(Refusal(new() { AdditionalClusterSecrets = [Secret] }), Is.EqualTo("AdditionalClusterSecrets"));
         Assert.That(Refusal(new() { ClusterSecret = Secret, AdditionalClusterSecrets = [" "] }), Is.EqualTo("AdditionalClusterSecrets"));
+        Assert.That(Refusal(new() { ClusterSecret = Secret, AdditionalClusterSecrets = ["${OLD_CLUSTER_SECRET}"] }),
+            Is.EqualTo("AdditionalClusterSecrets"));
 
         static string Refusal(ShardForgeConfig config) =>
             Assert.Throws<ConfigurationException>(() => ShardForgeCluster.Open(config))!.Setting;

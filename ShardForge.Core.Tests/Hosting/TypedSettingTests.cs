@@ -160,6 +160,8 @@ public sealed class TypedSettingTests
 
     [TestCase("""{ "ShardForge": { "ClusterSecret": "" } }""", "ClusterSecret is empty")]
     [TestCase("""{ "ShardForge": { "AdditionalClusterSecrets": [""] } }""", "AdditionalClusterSecrets:0 is empty")]
+    [TestCase("""{ "ShardForge": { "Join": "," } }""", "Join is empty")]
+    [TestCase("""{ "ShardForge": { "Join": "[]" } }""", "Join is empty")]
     [TestCase("""{ "ShardForge": { "Encryption": "" } }""", "Encryption must be a section")]
     [TestCase("""{ "ShardForge": { "BackupStores": { "nas": { "Passphrase": "" } } } }""", "Passphrase is empty")]
     [TestCase("""{ "ShardForge": { "Postgres": { "AdministratorPassword": "" } } }""", "AdministratorPassword is empty")]

@@ -304,7 +304,7 @@ internal static class SettingsReader
         {
             if (Entries() is { Length: > 0 } items)
                 return Array.ConvertAll(items, item => item.Parse(parse));
-            return IsNull ? [] : !string.IsNullOrWhiteSpace(section.Value) ? Parse(parseAll) : throw Refused(
+            return IsNull ? [] : !string.IsNullOrWhiteSpace(section.Value) && Parse(parseAll) is [_, ..] all ? all : throw Refused(
                 "is empty. Omit the setting if the list has no entries.");
         }
 
@@ -343,7 +343,7 @@ internal static class SettingsReader
                         throw new FormatException($"'{pair}' does not have the form name=value, with each name once.");
                 }
 
-                return pairs;
+                return pairs.Count > 0 ? pairs : throw new FormatException("It has no entries. Omit the setting if there are none.");
             });
         }
 

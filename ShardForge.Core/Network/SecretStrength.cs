@@ -24,7 +24,8 @@ internal static partial class SecretStrength
 
     // A variable that a shell or a template has not replaced, also in quotes, or words that ask the reader to replace them.
     [GeneratedRegex("""
-        ^["']?(<.*>|[$\#]?\{.*\}\#?|\$\(.*\)|\$(env:)?[A-Z_]+|%[A-Z_]+%|__[A-Z_]+__)["']?$
+        ^["']?(<.*>|[$\#]?\{.*\}\#?|\$\(.*\)|%\w+%|__\w+__)["']?$
+        | ^["']?\$(env:)?([A-Z]+|(?-i:[A-Z][A-Z0-9]*)|([A-Z][A-Z0-9]*)?_\w*)["']?$
         | (change|replace)[-_\ ]?(me|this) | placeholder | random[-_\ ]text | your[-_\ ](cluster[-_\ ])?(secret|password|passphrase)
         """, RegexOptions.IgnoreCase | RegexOptions.CultureInvariant | RegexOptions.IgnorePatternWhitespace | RegexOptions.ExplicitCapture,
         matchTimeoutMilliseconds: Timeout.Infinite)]

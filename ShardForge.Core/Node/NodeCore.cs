@@ -214,10 +214,7 @@ internal sealed class NodeCore
                 ? new TlsConnectionSecurity(tls, Config.TimeProvider) { IsOptional = Config.AllowPeersWithoutTls } : null,
             HasSecretTls = PrepareSecretTls(),
             Secret = Config.ClusterSecret is { } secret
-                ? new ClusterSecret(
-                    [secret, .. Config.AdditionalClusterSecrets.Where(static each => SecretStrength.FindWeakness(each) is null)],
-                    Config.AllowPeersWithoutSecret)
-                : null,
+                ? new ClusterSecret([secret, .. Config.AdditionalClusterSecrets], Config.AllowPeersWithoutSecret) : null,
             TimeProvider = _environment.Timers,
             Seed = Random.NextSeed(),
             Logger = Loggers.CreateLogger("ShardForge.Network"),
