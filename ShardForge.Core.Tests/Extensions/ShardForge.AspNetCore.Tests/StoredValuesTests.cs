@@ -171,7 +171,7 @@ public sealed class StoredValuesTests
             foreach (byte[] pair in stored[13..end].Chunk(32))
             {
                 byte[]? version = await _cluster[0].GetAsync($"aspnetcore/hybrid-cache/tag/{new Guid(pair[..16]):N}");
-                if (!(version ?? new byte[16]).SequenceEqual(pair[16..]))
+                if (!(version ?? new byte[16]).SequenceEqual(pair.AsSpan(16)))
                     return null;
             }
 
