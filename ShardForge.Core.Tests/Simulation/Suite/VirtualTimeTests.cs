@@ -17,6 +17,7 @@ public sealed class VirtualTimeTests
     private readonly ConcurrentBag<Worker> _idle = [];
     private Campaigns _campaigns = null!;
 
+    [System.Diagnostics.CodeAnalysis.SuppressMessage("Performance", "CA1810", Justification = "An initializer could run too late.")]
     static VirtualTimeTests() => s_seed = Environment.GetEnvironmentVariable("SHARDFORGE_SEED") is { Length: > 0 } seed
         ? int.Parse(seed, CultureInfo.InvariantCulture) : 1;
 
