@@ -85,7 +85,11 @@ public sealed class StoredFeatureTests
         await cluster.RestartAsync(Node, Build.Present);
         Assert.That(await AskAsync(cluster, Node), Is.EqualTo(WithoutTemplates(released)));
         Assert.That(await cluster[Node].AskAsync<long>("cold"), Is.Positive);
-        await cluster.UntilAsync(Node, static report => report is { FeatureLevel: 8, Problems: [] }, "is healthy at level 8");
+        await cluster.UntilAsync(Node, report =>
+        {
+            DeleteMarkerOfOldPlace(cluster, report);
+            return report is { FeatureLevel: 8, Problems: [] };
+        }, "is healthy at level 8");
         if (release.IsAtLeast("0.4.0"))
             await Level5Features.CheckStatisticsAsync(await cluster[Node].FindPostgresPortAsync());
         await UseAsync(cluster[Node]);
@@ -160,6 +164,16 @@ public sealed class StoredFeatureTests
         await target["new"].AskAsync<long>($"restore {source.DirectoryOf("store")}");
         Assert.That(await AskAsync(target, "new"), Is.EqualTo(WithoutTemplates(released)));
         await UseAsync(target["new"]);
+    }
+
+    // From 0.7.0 on, cold storage knows where its directory was. An unpacked one has moved, so this does what the health problem says.
+    private static void DeleteMarkerOfOldPlace(MixedCluster cluster, NodeReport report)
+    {
+        foreach (string problem in report.Problems)
+        {
+            if (problem.Split("has only been moved, delete the object ") is [_, var marker])
+                File.Delete(Path.Combine(cluster.DirectoryOf($"{Node}-cold"), marker.TrimEnd('.')));
+        }
     }
 
     // The empty templates store no home. They show the one that their cluster would give them.
